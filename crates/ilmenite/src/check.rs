@@ -94,7 +94,7 @@ async fn check(store: &Arc<TikvStore>, args: &CheckArgs) -> Result<Report, Strin
     let shared: StoreRef = store.clone();
     let subjects = subjects(&shared, ts, &args.tables).await?;
     let mut checking = TableCheckContext::new(CancellationToken::new());
-    checking.named = args.differences.max(1);
+    checking.max_differences = args.differences.max(1);
     checking.workers = args.threads.map_or(checking.workers, usize::from);
     checking.limiter.set_rate(args.read_limit.0);
     let checking = Arc::new(checking);

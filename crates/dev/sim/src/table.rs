@@ -332,7 +332,7 @@ pub async fn change(
         }
         None => None,
     };
-    let place = match Partitioner::of(table)? {
+    let place = match Partitioner::for_table(table)? {
         Some(partitions) if !matches!(change, Change::Insert(..)) => {
             // Find the row's partition by reading, as a SQL session would.
             let key = |id: &TableId| Bytes::from(record_key(*id, handle.as_ref()));

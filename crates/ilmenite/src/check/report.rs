@@ -59,7 +59,7 @@ impl TableCheckOutcome {
             let differences = index.differences.iter();
             let differences = differences.map(|d| json!({"handle": d.handle, "entry": d.entry, "row": d.row}));
             json!({
-                "index": index.index, "partition": partition, "entries_due": index.due, "entries": index.there,
+                "index": index.index, "partition": partition, "entries_due": index.expected_entries, "entries": index.actual_entries,
                 "differences": differences.collect::<Vec<_>>(),
             })
         });
@@ -122,8 +122,8 @@ impl fmt::Display for Report {
                     outcome.table,
                     partition.unwrap_or_default(),
                     index.index,
-                    index.there,
-                    index.due,
+                    index.actual_entries,
+                    index.expected_entries,
                 )?;
                 let shown = |text: &str| {
                     if text.is_empty() {

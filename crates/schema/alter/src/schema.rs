@@ -99,7 +99,7 @@ pub fn check_table_name(name: &str) -> Result<()> {
 /// rows lack a column that is computed from other columns. The `validate` task performs the scan.
 pub fn needs_validation_scan(table: &TableInfo) -> bool {
     let is_new = |check: &CheckInfo| check.enforced && check.state != SchemaState::Public;
-    let is_lacking = |column: &ColumnInfo| ilmenite_table::is_looked_at(table, column);
+    let is_lacking = |column: &ColumnInfo| ilmenite_table::needs_row_scan(table, column);
     let mut columns = table.columns.iter();
     columns.any(|column| column.changing_type.is_some() || is_lacking(column))
         || ilmenite_table::rewrites_rows(table)

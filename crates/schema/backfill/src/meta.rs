@@ -218,9 +218,11 @@ impl BuildMeta {
     /// build copies no rows.
     pub(crate) fn copier(&self) -> Result<Option<RepartitionCopier>> {
         Ok(match self.import {
-            Some(_) if self.finds_conflicts() => Some(RepartitionCopier::filling(&self.table)?.only_unique()),
-            Some(_) => Some(RepartitionCopier::filling(&self.table)?),
-            None => RepartitionCopier::of(&self.table)?,
+            Some(_) if self.finds_conflicts() => {
+                Some(RepartitionCopier::for_bulk_load(&self.table)?.only_unique())
+            }
+            Some(_) => Some(RepartitionCopier::for_bulk_load(&self.table)?),
+            None => RepartitionCopier::for_repartitioning(&self.table)?,
         })
     }
 

@@ -79,7 +79,8 @@ struct NumberCheckpoint {
 }
 
 fn column_of(meta: &BuildMeta) -> Result<NumberColumn> {
-    NumberColumn::of(&meta.table)?.ok_or_else(|| DdlError::bug("the task's table has no column to number"))
+    NumberColumn::for_table(&meta.table)?
+        .ok_or_else(|| DdlError::bug("the task's table has no column to number"))
 }
 
 impl NumberPart {

@@ -107,7 +107,7 @@ pub fn file_groups(import: &ImportInto) -> Vec<Vec<(usize, usize)>> {
 #[cfg(test)]
 mod tests {
     use ilmenite_base::ErrorClass;
-    use ilmenite_table::{SizedKeyRange, cut_range};
+    use ilmenite_table::{SizedKeyRange, split_range};
 
     use super::*;
 
@@ -140,10 +140,10 @@ mod tests {
         ];
         for pieces in cases {
             for slots in [0, 1, 2, 64] {
-                check_cover(&whole, &cut_range(&whole, pieces, slots)).unwrap();
+                check_cover(&whole, &split_range(&whole, pieces, slots)).unwrap();
             }
         }
-        let cut = cut_range(&whole, cases[2], 2);
+        let cut = split_range(&whole, cases[2], 2);
         assert_eq!(cut, [range("b", "m"), range("m", "n"), range("n", "y")]);
     }
 

@@ -436,7 +436,7 @@ impl<'a> ReadPass<'a> {
             let handle = try_row!(decode_record_handle(key));
             let row = try_row!(self.extension.extend(row, handle, &mut extended));
             for (at, encoder) in self.encoders.iter_mut().enumerate() {
-                if !self.extension.has(at) {
+                if !self.extension.index_includes_row(at) {
                     continue;
                 }
                 let prefix_len = self.prefixes[at].len();

@@ -204,7 +204,7 @@ impl<'a> Reconciler<'a> {
             let handle = id.handle.as_ref();
             let (mut row_key, mut row_value) = (Vec::new(), Vec::new());
             let row = self.extension.extended(&row, handle)?;
-            if !self.extension.has(0) {
+            if !self.extension.index_includes_row(0) {
                 continue;
             }
             self.encoder.set_table(id.table);

@@ -9,7 +9,7 @@ use ilmenite_catalog::{IndexId, TableId};
 use ilmenite_codec::{index_range, record_range};
 use ilmenite_sort::key_successor;
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Timestamp};
-use ilmenite_table::{SizedKeyRange, cut_range_by_size};
+use ilmenite_table::{SizedKeyRange, split_range_by_size};
 use ilmenite_task::{GatherInput, PAGE_SUBTASKS, TaskError};
 use serde::{Deserialize, Serialize};
 
@@ -214,7 +214,7 @@ impl ScanPlanner<'_> {
         };
         Ok(Some(Extent {
             range,
-            regions: regions.into_iter().map(SizedKeyRange::of).collect(),
+            regions: regions.into_iter().map(SizedKeyRange::from_region).collect(),
             size,
             is_whole: is_first && rest.is_none(),
         }))
@@ -252,7 +252,7 @@ impl ScanPlanner<'_> {
             let total = cursor.totals.iter().find(|total| total.index_id == index_id);
             let total = total.unwrap_or(&extent.size);
             let target_bytes = scan_bytes(total.bytes, self.slots).max(least_bytes);
-            let ranges = cut_range_by_size(&extent.range, &extent.regions, target_bytes);
+            let ranges = split_range_by_size(&extent.range, &extent.regions, target_bytes);
             check_cover(&extent.range, &ranges)?;
             // The estimate of a table that needs several pages may have timed out.
             let all_rows = if self.rows == 0 && cursor.is_measured {

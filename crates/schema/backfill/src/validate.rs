@@ -68,7 +68,7 @@ fn checks_of(engine: &Backfill, meta: &BuildMeta) -> Result<Vec<Box<dyn RowCheck
         .import
         .as_ref()
         .is_some_and(|import| import.state.checks_foreign_keys);
-    if let Some(orphans) = ilmenite_table::OrphanRowFinder::of(&meta.table, all)? {
+    if let Some(orphans) = ilmenite_table::OrphanRowFinder::for_table(&meta.table, all)? {
         checks.push(Box::new(foreign_keys::ForeignKeysCheck::new(
             orphans, engine, meta,
         )));
@@ -79,13 +79,13 @@ fn checks_of(engine: &Backfill, meta: &BuildMeta) -> Result<Vec<Box<dyn RowCheck
 /// Returns the checks of new types, index parts and CHECK constraints.
 pub(crate) fn value_checks(table: &TableInfo) -> Result<Vec<Box<dyn RowCheck>>> {
     let mut checks: Vec<Box<dyn RowCheck>> = Vec::new();
-    if let Some(types) = ilmenite_table::TypeChangeValidator::of(table)? {
+    if let Some(types) = ilmenite_table::TypeChangeValidator::for_table(table)? {
         checks.push(Box::new(new_types::NewTypesCheck::new(types)));
     }
     if let Some(parts) = index_parts::IndexPartsCheck::new(table)? {
         checks.push(Box::new(parts));
     }
-    if let Some(new) = ilmenite_table::CheckConstraintValidator::of(table)? {
+    if let Some(new) = ilmenite_table::CheckConstraintValidator::for_pending_checks(table)? {
         checks.push(Box::new(new));
     }
     Ok(checks)

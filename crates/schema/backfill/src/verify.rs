@@ -67,12 +67,13 @@ impl DigestSource {
         seen: impl FnMut(&KvBatch) -> ilmenite_table::Result<()>,
     ) -> ilmenite_table::Result<Vec<EntryDigest>> {
         match self {
-            DigestSource::Entries => Ok(vec![scan.of_entries(|_, _| Ok(true), seen).await?]),
-            DigestSource::Copies(copier) => Ok(vec![scan.of_copies(copier, seen).await?]),
+            DigestSource::Entries => Ok(vec![scan.digest_entries(|_, _| Ok(true), seen).await?]),
+            DigestSource::Copies(copier) => Ok(vec![scan.digest_copies(copier, seen).await?]),
             DigestSource::Rows(extension, encoders, projection) => {
                 let table = meta.rows_id(&scan.range);
                 encoders.iter_mut().for_each(|encoder| encoder.set_table(table));
-                scan.of_rows(projection.as_ref(), extension, encoders, seen).await
+                scan.digest_expected_entries(projection.as_ref(), extension, encoders, seen)
+                    .await
             }
         }
     }
@@ -95,7 +96,7 @@ pub(super) async fn run(
     let (ids, mut values) = match part.index_id {
         Some(id) => (vec![id], None),
         None => {
-            let values = ValueCheck::of_rewritten_columns(&meta.table).map_err(DdlError::from)?;
+            let values = ValueCheck::for_rewritten_columns(&meta.table).map_err(DdlError::from)?;
             let ids = if meta.copies_rows() {
                 vec![COPIES]
             } else {

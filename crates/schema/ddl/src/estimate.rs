@@ -22,7 +22,7 @@ use ilmenite_catalog::{Catalog, IndexId, IndexInfo, TableInfo};
 use ilmenite_codec::key::{INDEX_PREFIX_LEN, record_range};
 use ilmenite_sort::{RunSorter, SortCostEstimate, SortWorkload};
 use ilmenite_store::{KeyRange, KvBatch, Region, StoreRef};
-use ilmenite_table::{SizedKeyRange, cut_range_by_size};
+use ilmenite_table::{SizedKeyRange, split_range_by_size};
 use sample::{RowCountSource, SampledEntries, TableSample};
 
 use crate::job::{BuildCost, Job, JobStore};
@@ -327,9 +327,10 @@ impl Estimator<'_> {
         let mut shared: Option<(usize, u64)> = None;
         for (regions, whole) in tables {
             let stored = regions.iter().map(|region| region.approximate_keys).sum();
-            let pieces: Vec<SizedKeyRange> = regions.iter().cloned().map(SizedKeyRange::of).collect();
+            let pieces: Vec<SizedKeyRange> =
+                regions.iter().cloned().map(SizedKeyRange::from_region).collect();
             let subtasks = match regions.len() < PAGE_REGIONS / 2 {
-                true => cut_range_by_size(&whole, &pieces, target).len() as u64,
+                true => split_range_by_size(&whole, &pieces, target).len() as u64,
                 false => bytes(&regions).div_ceil(target).max(1),
             };
             let joined = shared.map(|(count, size)| (count + 1, size + bytes(&regions)));

@@ -163,7 +163,7 @@ impl ModelChecker {
             before,
             building: TableWriter::new(Arc::new(table.clone())).unwrap(),
             public: TableWriter::new(Arc::new(after)).unwrap(),
-            extension: RowExtender::of_new_columns(&table).unwrap(),
+            extension: RowExtender::for_new_columns(&table).unwrap(),
             table,
             encoder,
             seen: HashMap::new(),

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use ilmenite_catalog::{ColumnId, TableRef};
 use ilmenite_codec::record_range;
 use ilmenite_store::{KeyRange, KvBatch, StoreRef};
-use ilmenite_table::{Error, Result, SizedKeyRange, cut_range, live_scan_options};
+use ilmenite_table::{Error, Result, SizedKeyRange, live_scan_options, split_range};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -51,7 +51,7 @@ impl TableSurvey {
         let mut ranges = Vec::new();
         for (whole, pieces) in &self.wholes {
             let mut rest = &pieces[..];
-            for range in cut_range(whole, pieces, workers) {
+            for range in split_range(whole, pieces, workers) {
                 let (within, behind) = rest.split_at(rest.partition_point(|of| of.range.start < range.end));
                 let bytes = within.iter().map(|piece| piece.bytes).sum();
                 ranges.push(SizedKeyRange { range, bytes });
@@ -125,7 +125,10 @@ impl StatisticsCollector {
             let whole = KeyRange::new(start, end);
             let regions = self.store.regions(&whole).await?;
             stored_rows += regions.iter().map(|region| region.approximate_keys).sum::<u64>();
-            wholes.push((whole, regions.into_iter().map(SizedKeyRange::of).collect()));
+            wholes.push((
+                whole,
+                regions.into_iter().map(SizedKeyRange::from_region).collect(),
+            ));
         }
         Ok(TableSurvey {
             version,

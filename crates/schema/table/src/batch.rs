@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 
-const SCRATCH_BYTES_KEPT: usize = 256 << 10;
+const MAX_RETAINED_SCRATCH_BYTES: usize = 256 << 10;
 
 /// The location, in the write batch's shared byte buffer, of one key-value pair of a row: its record or one
 /// of its index entries.
@@ -50,7 +50,7 @@ impl EncodedBatchBuilder {
         }
     }
 
-    pub(crate) fn absent(&mut self) {
+    pub(crate) fn push_absent(&mut self) {
         self.entries.push(BatchEntry::default());
     }
 
@@ -60,14 +60,14 @@ impl EncodedBatchBuilder {
     }
 
     /// Pairs up a row's old and new entries in a multi-valued or FULLTEXT index by key, and copies the pairs
-    /// into this batch. `listed` has `old_count` old entries and then the new ones, each sorted by key.
+    /// into this batch. `row_entries` has `old_count` old entries and then the new ones, each sorted by key.
     ///
     /// An unchanged entry is omitted unless its key is unique and must be locked, because the transaction
     /// retains the whole buffer.
-    pub(crate) fn push_pairs(&mut self, row: usize, index: usize, listed: &Self, old_count: usize) {
-        let key = |entry: &BatchEntry| &listed.data[entry.start as usize..entry.value as usize];
-        let value = |entry: &BatchEntry| &listed.data[entry.value as usize..entry.end as usize];
-        let (old, new) = listed.entries.split_at(old_count);
+    pub(crate) fn push_pairs(&mut self, row: usize, index: usize, row_entries: &Self, old_count: usize) {
+        let key = |entry: &BatchEntry| &row_entries.data[entry.start as usize..entry.value as usize];
+        let value = |entry: &BatchEntry| &row_entries.data[entry.value as usize..entry.end as usize];
+        let (old, new) = row_entries.entries.split_at(old_count);
         let (mut old, mut new) = (old.iter().peekable(), new.iter().peekable());
         loop {
             let order = match (old.peek(), new.peek()) {
@@ -90,7 +90,7 @@ impl EncodedBatchBuilder {
 
     /// Empties a builder that serves as a scratch buffer, and releases the memory of an unusually large row.
     pub(crate) fn clear(&mut self) {
-        if self.data.capacity() > SCRATCH_BYTES_KEPT {
+        if self.data.capacity() > MAX_RETAINED_SCRATCH_BYTES {
             *self = EncodedBatchBuilder::default();
         }
         self.data.clear();
@@ -149,7 +149,7 @@ impl EncodedRowBatch {
         &self.entries
     }
 
-    pub(crate) fn pairs_of(&self, row: usize) -> &[MultiValuedEntryPair] {
+    pub(crate) fn pairs_for_row(&self, row: usize) -> &[MultiValuedEntryPair] {
         let start = self.pairs.partition_point(|pair| pair.row < row);
         let count = self.pairs[start..].partition_point(|pair| pair.row == row);
         &self.pairs[start..start + count]

@@ -30,7 +30,7 @@ pub struct TableCheckContext {
     /// The number of key ranges that are scanned concurrently.
     pub workers: usize,
     /// The maximum number of differences to find and report per index.
-    pub named: usize,
+    pub max_differences: usize,
     /// The limit on the read rate, in bytes per second.
     pub limiter: ByteRateLimiter,
     /// The number of key-value pairs read so far, counting both rows and index entries.
@@ -43,7 +43,7 @@ impl TableCheckContext {
         TableCheckContext {
             cancel,
             workers: ilmenite_base::cpu::count(),
-            named: 1,
+            max_differences: 1,
             limiter: ByteRateLimiter::default(),
             pairs: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
@@ -51,7 +51,7 @@ impl TableCheckContext {
     }
 
     /// Adds a batch to the progress counters. Fails with `Cancelled` if the check was cancelled.
-    fn seen(&self, batch: &KvBatch) -> Result<()> {
+    fn record_batch(&self, batch: &KvBatch) -> Result<()> {
         if self.cancel.is_cancelled() {
             return Err(ilmenite_store::Error::Cancelled.into());
         }
@@ -65,9 +65,10 @@ impl TableCheckContext {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IndexReport {
     pub index: String,
-    /// The number of entries that the table's rows require. `there` is the number that the index contains.
-    pub due: u64,
-    pub there: u64,
+    /// The number of entries that the table's rows require. `actual_entries` is the number that the index
+    /// contains.
+    pub expected_entries: u64,
+    pub actual_entries: u64,
     /// The first differences found: those found by scanning the rows, then those found by scanning the index,
     /// each in key order.
     pub differences: Vec<IndexMismatch>,
@@ -94,17 +95,25 @@ pub fn check_table_at<'a>(
     cancel: &'a CancellationToken,
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
-        for one in table.partition.iter().flat_map(|of| &of.definitions) {
-            if has_misplaced_row(store, table, (one.id, one.id), ts, || cancel.is_cancelled()).await? {
+        for definition in table
+            .partition
+            .iter()
+            .flat_map(|partition| &partition.definitions)
+        {
+            if has_misplaced_row(store, table, (definition.id, definition.id), ts, || {
+                cancel.is_cancelled()
+            })
+            .await?
+            {
                 return Err(Error::Inconsistent {
                     table: table.name.original.clone(),
                     index: String::new(),
-                    detail: format!("partition {} has a row that belongs elsewhere", one.name),
+                    detail: format!("partition {} has a row that belongs elsewhere", definition.name),
                 });
             }
         }
         let mut ids = public_indexes(table);
-        ids.extend(table.retained_indexes.iter().map(|kept| kept.index.id));
+        ids.extend(table.retained_indexes.iter().map(|retained| retained.index.id));
         check_at(store, table, ids, ts, cancel).await?;
         values::check_values_at(store, table, ts, cancel).await
     })
@@ -134,8 +143,8 @@ async fn check_at(
     ts: Timestamp,
     cancel: &CancellationToken,
 ) -> Result<()> {
-    let checking = Arc::new(TableCheckContext::new(cancel.clone()));
-    for report in compare_table_at(store, table, Some(ids), ts, &checking).await? {
+    let context = Arc::new(TableCheckContext::new(cancel.clone()));
+    for report in compare_table_at(store, table, Some(ids), ts, &context).await? {
         if let Some(first) = report.differences.into_iter().next() {
             return Err(Error::Inconsistent {
                 table: table.name.original.clone(),
@@ -160,7 +169,7 @@ pub fn compare_table_at<'a>(
     table: &'a TableInfo,
     ids: Option<Vec<IndexId>>,
     ts: Timestamp,
-    checking: &'a Arc<TableCheckContext>,
+    context: &'a Arc<TableCheckContext>,
 ) -> BoxFuture<'a, Result<Vec<IndexReport>>> {
     Box::pin(async move {
         let ids = ids.unwrap_or_else(|| public_indexes(table));
@@ -176,20 +185,20 @@ pub fn compare_table_at<'a>(
             }
         }
         let ids: Vec<IndexId> = stored.iter().map(|index| index.id).collect();
-        let (due, there) = digests::compare(store, table, ids, ts, checking).await?;
+        let (expected, actual) = digests::compare(store, table, ids, ts, context).await?;
         let mut reports = Vec::with_capacity(stored.len());
         for (at, index) in stored.into_iter().enumerate() {
-            let differences = match due[at] == there[at] {
+            let differences = match expected[at] == actual[at] {
                 true => Vec::new(),
                 false => {
-                    let search = MismatchSearch::new(store, table, index, ts, checking)?;
-                    search.run(due[at], there[at]).await?
+                    let search = MismatchSearch::new(store, table, index, ts, context)?;
+                    search.run(expected[at], actual[at]).await?
                 }
             };
             reports.push(IndexReport {
                 index: index.name.original.clone(),
-                due: due[at].entries,
-                there: there[at].entries,
+                expected_entries: expected[at].entries,
+                actual_entries: actual[at].entries,
                 differences,
             });
         }

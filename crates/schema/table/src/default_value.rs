@@ -23,7 +23,9 @@ pub fn default_value_at(
     let ty = &column.field_type;
     if !text.starts_with("CURRENT_TIMESTAMP") {
         return match TableExpr::define(table, text, ExprOwner::Default(&column.name.original)) {
-            Ok(made) if made.reads.is_empty() => Ok(evaluate(column, &made.expr, now, zone)?.to_default(ty)),
+            Ok(compiled) if compiled.reads.is_empty() => {
+                Ok(evaluate(column, &compiled.expr, now, zone)?.to_default(ty))
+            }
             // The statement may add the column, or remove its AUTO_INCREMENT. If it does not, the job reports the
             // error.
             Err(error)

@@ -24,18 +24,18 @@ pub struct RangeDigest<'a> {
 }
 
 impl RangeDigest<'_> {
-    /// Returns the digest of the stored key-value pairs that `counts` accepts. `seen` is called for each
+    /// Returns the digest of the stored key-value pairs that `include` accepts. `on_batch` is called for each
     /// batch and can abort the scan by returning an error.
-    pub async fn of_entries(
+    pub async fn digest_entries(
         self,
-        counts: impl Fn(&[u8], &[u8]) -> Result<bool>,
-        mut seen: impl FnMut(&KvBatch) -> Result<()>,
+        include: impl Fn(&[u8], &[u8]) -> Result<bool>,
+        mut on_batch: impl FnMut(&KvBatch) -> Result<()>,
     ) -> Result<EntryDigest> {
         let mut digest = EntryDigest::default();
-        self.batches(None, |batch| {
-            seen(batch)?;
+        self.for_each_batch(None, |batch| {
+            on_batch(batch)?;
             for (key, value) in batch.iter() {
-                if counts(key, value)? {
+                if include(key, value)? {
                     digest.add(key, value);
                 }
             }
@@ -46,25 +46,25 @@ impl RangeDigest<'_> {
     }
 
     /// Returns, for each encoder, the digest of the index entries that the rows in the range require.
-    /// `extension` must have been built for the same indexes. With a `projection` for them, `seen` may
+    /// `extender` must have been built for the same indexes. With a `projection` for them, `on_batch` may
     /// receive rows that lack other columns.
-    pub async fn of_rows(
+    pub async fn digest_expected_entries(
         self,
         projection: Option<&Projection>,
-        extension: &mut RowExtender,
+        extender: &mut RowExtender,
         encoders: &mut [IndexEncoder],
-        mut seen: impl FnMut(&KvBatch) -> Result<()>,
+        mut on_batch: impl FnMut(&KvBatch) -> Result<()>,
     ) -> Result<Vec<EntryDigest>> {
         let mut digests = vec![EntryDigest::default(); encoders.len()];
         let (mut key, mut value, mut extended) = (Vec::new(), Vec::new(), Vec::new());
-        self.batches(projection, |batch| {
-            seen(batch)?;
+        self.for_each_batch(projection, |batch| {
+            on_batch(batch)?;
             for (index, (record_key, row)) in batch.iter().enumerate() {
                 background::yield_periodically(index);
                 let handle = decode_record_handle(record_key)?;
-                let row = extension.extend(row, handle, &mut extended)?;
+                let row = extender.extend(row, handle, &mut extended)?;
                 for (at, (encoder, digest)) in encoders.iter_mut().zip(&mut digests).enumerate() {
-                    if !extension.has(at) {
+                    if !extender.index_includes_row(at) {
                         continue;
                     }
                     let mut entries = encoder.entries(row, handle)?;
@@ -81,15 +81,15 @@ impl RangeDigest<'_> {
 
     /// Returns the digest of the records and index entries that the rows in the range will have after
     /// repartitioning.
-    pub async fn of_copies(
+    pub async fn digest_copies(
         self,
         copier: &mut RepartitionCopier,
-        mut seen: impl FnMut(&KvBatch) -> Result<()>,
+        mut on_batch: impl FnMut(&KvBatch) -> Result<()>,
     ) -> Result<EntryDigest> {
         let mut digest = EntryDigest::default();
         let mut pairs = KvBatch::new();
-        self.batches(None, |batch| {
-            seen(batch)?;
+        self.for_each_batch(None, |batch| {
+            on_batch(batch)?;
             for (key, row) in batch.iter() {
                 pairs.clear();
                 let from = decode_table_id(key).unwrap_or_default();
@@ -102,10 +102,10 @@ impl RangeDigest<'_> {
         Ok(digest)
     }
 
-    async fn batches(
+    async fn for_each_batch(
         self,
         projection: Option<&Projection>,
-        mut each: impl FnMut(&KvBatch) -> Result<()>,
+        mut on_batch: impl FnMut(&KvBatch) -> Result<()>,
     ) -> Result<()> {
         let mut scan = match projection {
             Some(projection) => {
@@ -115,7 +115,7 @@ impl RangeDigest<'_> {
         };
         let mut batch = KvBatch::new();
         while scan.next_batch(&mut batch).await? {
-            each(&batch)?;
+            on_batch(&batch)?;
             while let Some(wait) = self
                 .limiter
                 .and_then(|limiter| limiter.take(batch.bytes() as u64))

@@ -59,8 +59,8 @@ pub(crate) fn push_value(field_type: &FieldType, prefix: i32, value: &Datum, out
     }
     let mut chars = 0;
     for chunk in bytes.utf8_chunks() {
-        let room = prefix.saturating_sub(chars);
-        let shown = chunk.valid().chars().take(room);
+        let remaining_chars = prefix.saturating_sub(chars);
+        let shown = chunk.valid().chars().take(remaining_chars);
         out.extend(shown);
         chars += chunk.valid().chars().count();
         // Show invalid UTF-8 as hexadecimal escapes.
@@ -121,7 +121,10 @@ pub fn row_text(table: &TableInfo, key: &[u8], row: &Bytes, zone: &TimeZone) -> 
     let pairs = stored().zip(&datums);
     let pairs =
         pairs.map(|(column, datum)| format!("{}={}", column.name, value_text(&column.field_type, datum)));
-    Ok(cut(pairs.collect::<Vec<_>>().join(", "), ROW_BYTES_MAX))
+    Ok(truncate_with_ellipsis(
+        pairs.collect::<Vec<_>>().join(", "),
+        ROW_BYTES_MAX,
+    ))
 }
 
 /// Formats a value with quoting and escaping, so that different values look different and the boundaries
@@ -134,13 +137,13 @@ pub fn value_text(field_type: &FieldType, datum: &Datum) -> String {
                 .iter()
                 .take(VALUE_BYTES_MAX)
                 .map(|byte| format!("{byte:02X}"));
-            return format!("x'{}'", cut(digits.collect(), VALUE_BYTES_MAX));
+            return format!("x'{}'", truncate_with_ellipsis(digits.collect(), VALUE_BYTES_MAX));
         }
         _ => {}
     }
     let mut value = String::new();
     push_value(field_type, VALUE_BYTES_MAX as i32 + 1, datum, &mut value);
-    let value = cut(value, VALUE_BYTES_MAX);
+    let value = truncate_with_ellipsis(value, VALUE_BYTES_MAX);
     if !matches!(datum, Datum::Bytes(_) | Datum::Enum(_) | Datum::Set(_)) {
         return value;
     }
@@ -154,7 +157,7 @@ pub fn value_text(field_type: &FieldType, datum: &Datum) -> String {
     text + "'"
 }
 
-fn cut(mut text: String, bytes: usize) -> String {
+fn truncate_with_ellipsis(mut text: String, bytes: usize) -> String {
     if text.len() > bytes {
         text.truncate(text.floor_char_boundary(bytes));
         text.push('…');
@@ -164,7 +167,7 @@ fn cut(mut text: String, bytes: usize) -> String {
 
 /// Returns a sort key that orders unique indexes as MySQL does. If a row conflicts with several rows, the
 /// first violated index determines which row ON DUPLICATE KEY UPDATE changes and which key the error reports.
-pub(crate) fn precedence(table: &TableInfo, index: &IndexInfo) -> impl Ord {
+pub(crate) fn unique_check_order(table: &TableInfo, index: &IndexInfo) -> impl Ord {
     let mut columns = index.columns.iter().map(|part| &table.columns[part.offset]);
     let has_nulls = columns.any(|column| !column.field_type.is_not_null());
     let has_prefix = index.columns.iter().any(|part| part.length >= 0);
@@ -172,10 +175,10 @@ pub(crate) fn precedence(table: &TableInfo, index: &IndexInfo) -> impl Ord {
         .columns
         .iter()
         .any(|part| table.columns[part.offset].is_virtual());
-    let is_there = index.state == ilmenite_catalog::SchemaState::Public;
+    let is_public = index.state == ilmenite_catalog::SchemaState::Public;
     (
         !index.unique,
-        !is_there,
+        !is_public,
         has_nulls,
         !index.primary,
         has_prefix,

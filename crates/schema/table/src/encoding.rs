@@ -16,7 +16,7 @@ use jiff::tz::TimeZone;
 use crate::change::RowId;
 use crate::error::{Error, Result};
 use crate::generated_columns::{array_of, cell_type};
-use crate::retained::{Marker, PresentColumn, is_saved_from_key, reverted_to};
+use crate::retained::{Marker, ReplacementColumn, converted_restore_source, is_saved_from_key};
 use crate::terms::TermKind;
 
 /// The row handle layout of a table whose clustered primary key was a common handle and has been dropped. The
@@ -157,11 +157,11 @@ enum StoredValueSource {
     /// The value at this position in the row being written.
     Position(usize),
     /// The value is copied from the previous version of the row, because it is retained for an undo.
-    Kept {
+    Retained {
         /// The encoded value of an inserted row, or `None` for NULL.
         fill: Option<Bytes>,
         /// The column whose change discards the value.
-        present: Option<Box<PresentColumn>>,
+        replacement: Option<Box<ReplacementColumn>>,
     },
     /// A NULL cell that exists only in rows without a retained value.
     Marker(Box<Marker>),
@@ -194,9 +194,9 @@ pub(crate) fn omits_null(column: &ColumnInfo) -> Result<bool> {
 
 /// Returns the encoded value that an inserted row gets in a column that statements cannot see. `None` means
 /// NULL.
-fn unseen_cell(table: &TableInfo, column: &ColumnInfo) -> Result<Option<Bytes>> {
+fn hidden_column_cell(table: &TableInfo, column: &ColumnInfo) -> Result<Option<Bytes>> {
     let value = match table.kept_column(column.id) {
-        Some(kept) => stored_default(column, kept.fill.as_deref())?,
+        Some(retained) => stored_default(column, retained.fill.as_deref())?,
         None => missing_value(column)?,
     };
     if value == Datum::Null {
@@ -214,14 +214,17 @@ impl TableCodec {
         let mut hidden = Vec::new();
         for column in &table.columns {
             if !column.is_shown() {
-                hidden.push((ColumnCodec::new(&column.field_type)?, unseen_cell(table, column)?));
+                hidden.push((
+                    ColumnCodec::new(&column.field_type)?,
+                    hidden_column_cell(table, column)?,
+                ));
             }
-            if let Some(kept) = reverted_to(table, column) {
+            if let Some(retained) = converted_restore_source(table, column) {
                 // Statements do not compute this shadow column; see `RowRestorer`.
-                let (fill, present) = (None, PresentColumn::of(table, kept)?);
+                let (fill, replacement) = (None, ReplacementColumn::for_retained(table, retained)?);
                 columns.push(StoredColumn::new(
                     column,
-                    StoredValueSource::Kept { fill, present },
+                    StoredValueSource::Retained { fill, replacement },
                 )?);
             } else if (!is_in_handle(&handle, column)? && !column.is_virtual())
                 || is_saved_from_key(table, column)
@@ -232,19 +235,27 @@ impl TableCodec {
                 )?);
             }
         }
-        for kept in &table.kept_columns {
-            let column = &kept.column;
+        for retained in &table.kept_columns {
+            let column = &retained.column;
             // A column that is retained for undo is also in the table's `columns` while it is being dropped
             // or restored. Skip it in that case, so that it is not stored twice.
             if table.column_by_id(column.id).is_none() {
-                let (fill, present) = (unseen_cell(table, column)?, PresentColumn::of(table, kept)?);
+                let (fill, replacement) = (
+                    hidden_column_cell(table, column)?,
+                    ReplacementColumn::for_retained(table, retained)?,
+                );
                 columns.push(StoredColumn::new(
                     column,
-                    StoredValueSource::Kept { fill, present },
+                    StoredValueSource::Retained { fill, replacement },
                 )?);
             }
-            if let Some(id) = kept.marker {
-                let marker = Marker::new(table, kept, id, stored_default(column, kept.fill.as_deref())?)?;
+            if let Some(id) = retained.marker {
+                let marker = Marker::new(
+                    table,
+                    retained,
+                    id,
+                    stored_default(column, retained.fill.as_deref())?,
+                )?;
                 columns.push(StoredColumn {
                     id: cell_id(id)?,
                     ..StoredColumn::new(column, StoredValueSource::Marker(Box::new(marker)))?
@@ -275,9 +286,11 @@ impl TableCodec {
                     }
                     continue;
                 }
-                StoredValueSource::Kept { fill, present } => {
-                    let cell = match (old, present) {
-                        (Some(old), Some(present)) if present.changes(old, datums, zone)? => Cell::Missing,
+                StoredValueSource::Retained { fill, replacement } => {
+                    let cell = match (old, replacement) {
+                        (Some(old), Some(replacement)) if replacement.changes(old, datums, zone)? => {
+                            Cell::Missing
+                        }
                         (Some((_, old)), _) => RowView::new(old)?.find(column.id.into())?,
                         (None, _) => fill.as_deref().map_or(Cell::Null, Cell::Value),
                     };
@@ -332,13 +345,13 @@ pub struct IndexCodec {
 impl IndexCodec {
     pub fn new(table: &TableInfo, index: &IndexInfo) -> Result<Self> {
         let layout = index_layout(table, index)?;
-        let terms = TermKind::of(table, index)?;
+        let terms = TermKind::for_index(table, index)?;
         let decoder = match &terms {
             Some(terms) => {
                 // The key of an entry has one term in place of all the columns that it is derived from.
-                let mut of_keys = layout.clone();
-                of_keys.columns.truncate(terms.leading_columns(&layout) + 1);
-                IndexDecoder::new(&of_keys, &[])?
+                let mut key_layout = layout.clone();
+                key_layout.columns.truncate(terms.leading_columns(&layout) + 1);
+                IndexDecoder::new(&key_layout, &[])?
             }
             None => IndexDecoder::for_index_columns(&layout)?,
         };

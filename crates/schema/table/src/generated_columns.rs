@@ -28,7 +28,7 @@ pub use multi_valued::ArrayElementConverter;
 use new_members::NewMemberGuard;
 pub use row_extender::RowExtender;
 pub(crate) use table_expr::ReferencingObject;
-pub use table_expr::{AS_IT_WAS, ExprOwner, TableExpr, newest_column};
+pub use table_expr::{ExprOwner, OLD_VERSION_QUALIFIER, TableExpr, newest_column};
 
 /// A generated column and its compiled expression.
 #[derive(Debug, Clone)]
@@ -43,16 +43,16 @@ struct CompiledGeneratedColumn {
     /// The converter from JSON to array elements, if this is the array column of a multi-valued index.
     elements: Option<ArrayElementConverter>,
     /// Whether the expression is a bare column reference, so that only the type is converted.
-    converts: bool,
+    is_bare_column: bool,
     /// Whether this is a temporary copy that will replace its source column when a type change completes.
-    is_copy: bool,
+    is_shadow: bool,
     /// Whether a failed conversion is tolerated. This is set for an expression index that casts JSON to a
     /// number: a non-numeric value is indexed as 0, and the row is still written.
-    forgives: bool,
+    tolerates_failed_cast: bool,
     /// Whether this is a virtual column whose type is not being changed.
     is_plain_virtual: bool,
     /// The column's state, if it remains only for transactions that use the previous definition.
-    replaced: Option<SchemaState>,
+    replaced_state: Option<SchemaState>,
     /// The name of the expression index that this hidden column belongs to.
     index: Option<String>,
 }
@@ -65,11 +65,11 @@ impl CompiledGeneratedColumn {
             column: Some(column.offset),
         };
         let expression = &column.generated.expression;
-        let made = TableExpr::read_by(reader, table, expression, owner)?;
-        let converts = made.is_column();
-        let TableExpr { expr, reads, .. } = made;
-        let of_document = matches!((&expr.op, &expr.args[..]), (Op::Cast { .. }, [x]) if x.field_type().tp == TypeCode::Json);
-        let forgives = column.generated.hidden && of_document && !column.field_type.is_string();
+        let compiled = TableExpr::for_reader(reader, table, expression, owner)?;
+        let is_bare_column = compiled.is_column();
+        let TableExpr { expr, reads, .. } = compiled;
+        let casts_json = matches!((&expr.op, &expr.args[..]), (Op::Cast { .. }, [x]) if x.field_type().tp == TypeCode::Json);
+        let tolerates_failed_cast = column.generated.hidden && casts_json && !column.field_type.is_string();
         let mut indexes = table.indexes.iter().filter(|_| column.generated.hidden);
         let index = indexes.find(|index| index.columns.iter().any(|part| part.offset == column.offset));
         Ok(CompiledGeneratedColumn {
@@ -78,12 +78,13 @@ impl CompiledGeneratedColumn {
             name: column.name.original.clone(),
             field_type: column.field_type.clone(),
             value: expr.into_assignment(&column.field_type),
-            elements: ArrayElementConverter::of(table, column)?,
-            converts,
-            is_copy: column.state != SchemaState::Public && expression.contains(crate::AS_IT_WAS),
-            forgives,
-            is_plain_virtual: column.is_virtual() && !is_looked_at(table, column),
-            replaced: column.is_replaced().then_some(column.state),
+            elements: ArrayElementConverter::for_column(table, column)?,
+            is_bare_column,
+            is_shadow: column.state != SchemaState::Public
+                && expression.contains(crate::OLD_VERSION_QUALIFIER),
+            tolerates_failed_cast,
+            is_plain_virtual: column.is_virtual() && !needs_row_scan(table, column),
+            replaced_state: column.is_replaced().then_some(column.state),
             index: index.map(|index| index.name.original.clone()),
         })
     }
@@ -93,7 +94,7 @@ impl CompiledGeneratedColumn {
         // When a column's type is changed, preserve an existing zero date, even if the current SQL mode would
         // not allow writing one.
         let is_zero = |at: &usize| matches!(&row[*at], Datum::Time(time) if time.is_zero());
-        if self.is_copy && self.reads.iter().any(is_zero) {
+        if self.is_shadow && self.reads.iter().any(is_zero) {
             if to.is_time() {
                 return Ok(Datum::implicit_default(to));
             }
@@ -101,10 +102,10 @@ impl CompiledGeneratedColumn {
             return Ok(convert_for_column(zeros, from, to, &self.name, context)?);
         }
         let value = match self.value.eval_exact(row, context) {
-            Err(error) if self.forgives && error.code == code::truncated_wrong_value => {
+            Err(error) if self.tolerates_failed_cast && error.code == code::truncated_wrong_value => {
                 self.value.eval_exact(row, &EvalContext::for_tables())?
             }
-            value => value.map_err(|error| self.in_words_of_index(error, context.row_number()))?,
+            value => value.map_err(|error| self.to_index_error(error, context.row_number()))?,
         };
         if let Some(elements) = &self.elements {
             return elements.pack(&value, context.row_number());
@@ -112,11 +113,13 @@ impl CompiledGeneratedColumn {
         let value = match value {
             // When a date column is changed to YEAR, an ordinary assignment would silently keep only the
             // year. Convert the date to a number instead, so that the conversion fails as out of range.
-            Datum::Time(time) if self.is_copy && to.tp == TypeCode::Year => Datum::Int(time.to_number()),
-            Datum::Duration(time) if self.is_copy && to.tp == TypeCode::Year => Datum::Int(time.to_number()),
+            Datum::Time(time) if self.is_shadow && to.tp == TypeCode::Year => Datum::Int(time.to_number()),
+            Datum::Duration(time) if self.is_shadow && to.tp == TypeCode::Year => {
+                Datum::Int(time.to_number())
+            }
             other => other,
         };
-        let value = match self.converts && converts_via_string(from, to, self.is_copy) {
+        let value = match self.is_bare_column && converts_via_string(from, to, self.is_shadow) {
             true => value
                 .to_text(from)
                 .map_or(Datum::Null, |text| Datum::Bytes(text.into())),
@@ -134,7 +137,7 @@ impl CompiledGeneratedColumn {
     }
 
     /// Translates an evaluation error to the one that MySQL reports for an expression index.
-    fn in_words_of_index(&self, error: ilmenite_error::Error, row: u64) -> ilmenite_error::Error {
+    fn to_index_error(&self, error: ilmenite_error::Error, row: u64) -> ilmenite_error::Error {
         match (&self.index, error.code) {
             (Some(index), code::truncated_wrong_value | code::data_truncated) => {
                 ilmenite_error::Error::truncated_for_index(index, row)
@@ -144,17 +147,11 @@ impl CompiledGeneratedColumn {
         }
     }
 
-    fn in_words_of_alter(&self, error: ilmenite_error::Error, row: u64) -> ilmenite_error::Error {
-        if !self.converts || (self.is_plain_virtual && error.code == code::column_cannot_be_null) {
+    fn to_alter_error(&self, error: ilmenite_error::Error, row: u64) -> ilmenite_error::Error {
+        if !self.is_bare_column || (self.is_plain_virtual && error.code == code::column_cannot_be_null) {
             return error;
         }
-        crate::type_change::in_words_of_alter(
-            error,
-            self.value.field_type(),
-            &self.field_type,
-            &self.name,
-            row,
-        )
+        crate::type_change::to_alter_error(error, self.value.field_type(), &self.field_type, &self.name, row)
     }
 }
 
@@ -163,20 +160,20 @@ impl CompiledGeneratedColumn {
 ///
 /// This preserves the displayed value: 1 becomes the ENUM member '1' instead of the first member, a FLOAT
 /// gains no extra digits, a DOUBLE is not rounded to fit a short string, and leading zeros remain.
-fn converts_via_string(from: &FieldType, to: &FieldType, is_copy: bool) -> bool {
+fn converts_via_string(from: &FieldType, to: &FieldType, is_shadow: bool) -> bool {
     let is_member = matches!(to.tp, TypeCode::Enum | TypeCode::Set);
     match from.tp {
         TypeCode::Float => is_member || to.is_string(),
-        TypeCode::Double => is_copy && (is_member || to.is_string()),
-        TypeCode::NewDecimal => is_copy && is_member,
-        _ if is_copy && to.is_string() => from.tp == TypeCode::Year || from.flags.has(FieldFlags::ZEROFILL),
+        TypeCode::Double => is_shadow && (is_member || to.is_string()),
+        TypeCode::NewDecimal => is_shadow && is_member,
+        _ if is_shadow && to.is_string() => from.tp == TypeCode::Year || from.flags.has(FieldFlags::ZEROFILL),
         _ => is_member && from.is_integer(),
     }
 }
 
 /// Returns whether a generated column must be computed on every read. Only a stored, public column is
 /// guaranteed to be present in all rows.
-fn is_computed(column: &ColumnInfo) -> bool {
+fn is_computed_on_read(column: &ColumnInfo) -> bool {
     column.is_generated() && !(column.generated.stored && column.state == SchemaState::Public)
 }
 
@@ -185,13 +182,13 @@ fn is_computed(column: &ColumnInfo) -> bool {
 ///
 /// A stored column does, because it must be backfilled. So does a column that replaces a virtual column in a
 /// type change, because its indexes are rebuilt and its values must all fit the new type.
-pub fn is_looked_at(table: &TableInfo, column: &ColumnInfo) -> bool {
-    let is_copy = || {
+pub fn needs_row_scan(table: &TableInfo, column: &ColumnInfo) -> bool {
+    let is_shadow = || {
         let first = table.column(&column.name.lower);
         first.is_some_and(|first| first.id != column.id)
     };
     let is_new = column.state != SchemaState::Public && !column.is_replaced();
-    is_new && column.is_generated() && (column.generated.stored || is_copy())
+    is_new && column.is_generated() && (column.generated.stored || is_shadow())
 }
 
 /// Compiles a table's generated columns and returns them in dependency order, regardless of their order in
@@ -203,10 +200,10 @@ fn compile(table: &TableInfo) -> Result<Vec<CompiledGeneratedColumn>> {
         .collect::<Result<Vec<_>>>()?;
     let mut ordered = Vec::with_capacity(rest.len());
     while !rest.is_empty() {
-        let waits = |column: &CompiledGeneratedColumn| {
+        let has_pending_input = |column: &CompiledGeneratedColumn| {
             rest.iter().any(|other| column.reads.contains(&other.position))
         };
-        let next = rest.iter().position(|column| !waits(column));
+        let next = rest.iter().position(|column| !has_pending_input(column));
         let next = next.ok_or_else(|| {
             let name = &rest[0].name;
             Error::Damaged(format!("generated column {name} has a circular dependency"))
@@ -234,24 +231,29 @@ impl RowExpressions {
     /// Returns `None` if the table has nothing to compute or check.
     pub(crate) fn new(table: &TableInfo) -> Result<Option<Self>> {
         let columns = compile(table)?;
-        let mut concerned: Vec<usize> = columns.iter().map(|column| column.position).collect();
-        concerned.extend(columns.iter().flat_map(|column| &column.reads));
+        let mut used_columns: Vec<usize> = columns.iter().map(|column| column.position).collect();
+        used_columns.extend(columns.iter().flat_map(|column| &column.reads));
         let mut checks = Vec::new();
         for check in &table.checks.list {
             if check.enforced && check.state.writes() {
                 let name = &check.name.original;
-                let reader = ReferencingObject::of(check.state);
-                let made = TableExpr::read_by(reader, table, &check.condition, ExprOwner::Check(name))?;
-                concerned.extend(&made.reads);
-                checks.push((name.clone(), check.state, made.expr));
+                let reader = ReferencingObject::from_state(check.state);
+                let compiled =
+                    TableExpr::for_reader(reader, table, &check.condition, ExprOwner::Check(name))?;
+                used_columns.extend(&compiled.reads);
+                checks.push((name.clone(), check.state, compiled.expr));
             }
         }
-        let new_members: Vec<_> = table.columns.iter().filter_map(NewMemberGuard::of).collect();
+        let new_members: Vec<_> = table
+            .columns
+            .iter()
+            .filter_map(NewMemberGuard::for_column)
+            .collect();
         let mut back_conversions = Vec::new();
         for column in &table.columns {
-            back_conversions.extend(BackConversion::of(table, column)?);
+            back_conversions.extend(BackConversion::for_column(table, column)?);
         }
-        concerned.extend(
+        used_columns.extend(
             back_conversions
                 .iter()
                 .flat_map(|conversion| [conversion.old, conversion.new]),
@@ -262,7 +264,7 @@ impl RowExpressions {
         let is_timestamp = |at: &usize| table.columns[*at].field_type.tp == TypeCode::Timestamp;
         let timestamps = (0..table.columns.len()).filter(is_timestamp);
         Ok(Some(RowExpressions {
-            timestamps: timestamps.filter(|at| concerned.contains(at)).collect(),
+            timestamps: timestamps.filter(|at| used_columns.contains(at)).collect(),
             columns,
             checks,
             new_members,
@@ -282,10 +284,10 @@ impl RowExpressions {
         zone: Option<&TimeZone>,
         context: &EvalContext,
     ) -> Result<()> {
-        self.convert(row, zone, &TimeZone::UTC)?;
-        let of_tables = context.of_tables();
+        self.convert_timestamps(row, zone, &TimeZone::UTC)?;
+        let table_context = context.of_tables();
         let number = context.row_number();
-        of_tables
+        table_context
             .row_number
             .store(number, std::sync::atomic::Ordering::Relaxed);
         for guard in &self.new_members {
@@ -297,23 +299,23 @@ impl RowExpressions {
         for column in &self.columns {
             let has_same_inputs =
                 || old.is_some_and(|old| column.reads.iter().all(|at| is_same_value(&old[*at], &row[*at])));
-            row[column.position] = match column.is_copy {
+            row[column.position] = match column.is_shadow {
                 // A transaction on the next definition may have stored a value that the old type only approximates.
                 true if row[column.position] != Datum::Null && has_same_inputs() => continue,
-                false if column.replaced.is_some() && has_same_inputs() => continue,
+                false if column.replaced_state.is_some() && has_same_inputs() => continue,
                 // No transaction reads the column any longer, so it must not reject the row.
-                false if column.replaced == Some(SchemaState::DeleteOnly) => column
+                false if column.replaced_state == Some(SchemaState::DeleteOnly) => column
                     .value(row, &EvalContext::for_tables())
                     .unwrap_or(Datum::Null),
                 // Always convert strictly for a column whose type is changing. Queries see the unconverted
                 // value until the type change completes, so the data loss from a lenient conversion would go
                 // unnoticed when the row is written.
-                true => column.value(row, &crate::type_change::strict(number))?,
-                false => column.value(row, of_tables)?,
+                true => column.value(row, &crate::type_change::strict_context(number))?,
+                false => column.value(row, table_context)?,
             };
         }
         for (name, state, condition) in &self.checks {
-            if condition.eval_bool(row, of_tables)? == Some(false) {
+            if condition.eval_bool(row, table_context)? == Some(false) {
                 let error = ilmenite_error::Error::check_violated(name);
                 return Err(match state {
                     SchemaState::Public => Error::Expression(error),
@@ -322,7 +324,7 @@ impl RowExpressions {
             }
         }
         if let Some(zone) = zone {
-            self.convert(row, Some(&TimeZone::UTC), zone)?;
+            self.convert_timestamps(row, Some(&TimeZone::UTC), zone)?;
         }
         Ok(())
     }
@@ -345,15 +347,15 @@ impl RowExpressions {
             conversion.fill(row, None, 1)?;
         }
         for column in self.columns.iter().filter(|column| is_missing(column.position)) {
-            row[column.position] = match column.is_copy {
-                true => column.value(row, &crate::type_change::strict(1))?,
+            row[column.position] = match column.is_shadow {
+                true => column.value(row, &crate::type_change::strict_context(1))?,
                 false => column.value(row, &context)?,
             };
         }
         Ok(())
     }
 
-    fn convert(&self, row: &mut [Datum], from: Option<&TimeZone>, to: &TimeZone) -> Result<()> {
+    fn convert_timestamps(&self, row: &mut [Datum], from: Option<&TimeZone>, to: &TimeZone) -> Result<()> {
         let Some(from) = from.filter(|from| *from != to) else {
             return Ok(());
         };

@@ -15,40 +15,40 @@ use crate::error::Result;
 
 /// Returns the largest value of the table's AUTO_INCREMENT column at `ts`. Returns 0 if there is no such
 /// column or no positive value.
-pub async fn greatest_auto_id(store: &StoreRef, table: &TableInfo, ts: Timestamp) -> Result<u64> {
+pub async fn max_auto_id(store: &StoreRef, table: &TableInfo, ts: Timestamp) -> Result<u64> {
     let is_auto = |c: &&ColumnInfo| c.field_type.flags.has(FieldFlags::AUTO_INCREMENT);
     let Some(column) = table.public_columns().find(is_auto) else {
         return Ok(0);
     };
-    let begins = |first: Option<usize>| first == Some(column.offset);
+    let starts_with_column = |first: Option<usize>| first == Some(column.offset);
     let clustered = match table.primary_index().filter(|_| table.is_common_handle) {
-        Some(primary) => begins(primary.columns.first().map(|part| part.offset)),
+        Some(primary) => starts_with_column(primary.columns.first().map(|part| part.offset)),
         None => table.handle_column().is_some_and(|c| c.id == column.id),
     };
-    let mut greatest = 0;
+    let mut max_id = 0;
     if clustered {
         for id in table.physical_ids() {
-            greatest = greatest.max(last_row(store, (table, id), column, ts).await?);
+            max_id = max_id.max(max_key_value(store, (table, id), column, ts).await?);
         }
-        return Ok(greatest);
+        return Ok(max_id);
     }
     let index = table.indexes.iter().find(|index| {
         index.state == SchemaState::Public
             && index.has_each_row()
             && !table.is_clustered(index)
-            && begins(index.columns.first().map(|part| part.offset))
+            && starts_with_column(index.columns.first().map(|part| part.offset))
     });
     let Some(index) = index else { return Ok(0) };
     let codec = IndexCodec::new(table, index)?;
     for id in table.ids_of_index(index) {
         let (start, end) = index_range(id, index.id);
-        let from_behind = !index.columns[0].descending;
-        if let Some((key, value)) = outermost(store, KeyRange::new(start, end), ts, from_behind).await? {
+        let reverse = !index.columns[0].descending;
+        if let Some((key, value)) = boundary_pair(store, KeyRange::new(start, end), ts, reverse).await? {
             let values = codec.values(&key, &value, None)?;
-            greatest = greatest.max(values.first().map_or(0, number));
+            max_id = max_id.max(values.first().map_or(0, to_auto_id));
         }
     }
-    Ok(greatest)
+    Ok(max_id)
 }
 
 /// Returns the handles of the first and last row of a table or partition at `ts`, or `None` if it is empty.
@@ -61,7 +61,7 @@ pub async fn row_handles(
     let mut ends = Vec::with_capacity(2);
     for reverse in [false, true] {
         if let Some((key, _)) =
-            outermost(store, KeyRange::new(start.clone(), end.clone()), ts, reverse).await?
+            boundary_pair(store, KeyRange::new(start.clone(), end.clone()), ts, reverse).await?
         {
             ends.push(decode_record_handle(&key)?.to_owned());
         }
@@ -71,7 +71,7 @@ pub async fn row_handles(
 
 /// Returns the largest value of `column`, the first column of the clustered key, in the table or partition
 /// `id`.
-async fn last_row(
+async fn max_key_value(
     store: &StoreRef,
     (table, id): (&TableInfo, TableId),
     column: &ColumnInfo,
@@ -85,24 +85,24 @@ async fn last_row(
         // half.
         let middle = record_key(id, HandleRef::Int(0));
         let upper = KeyRange::new(range.start.clone(), middle.clone());
-        found = last(store, upper, ts).await?;
+        found = last_pair(store, upper, ts).await?;
         range = KeyRange::new(middle, range.end);
     }
     if found.is_none() {
-        found = last(store, range, ts).await?;
+        found = last_pair(store, range, ts).await?;
     }
     let Some((key, row)) = found else { return Ok(0) };
     let decoder = RowDecoder::new(&[row_column(column)?], &handle_layout(table)?)?;
     let mut values = Vec::with_capacity(1);
     decoder.decode(&row, decode_record_handle(&key)?, None, &mut values)?;
-    Ok(values.first().map_or(0, number))
+    Ok(values.first().map_or(0, to_auto_id))
 }
 
-async fn last(store: &StoreRef, range: KeyRange, ts: Timestamp) -> Result<Option<(Bytes, Bytes)>> {
-    outermost(store, range, ts, true).await
+async fn last_pair(store: &StoreRef, range: KeyRange, ts: Timestamp) -> Result<Option<(Bytes, Bytes)>> {
+    boundary_pair(store, range, ts, true).await
 }
 
-async fn outermost(
+async fn boundary_pair(
     store: &StoreRef,
     range: KeyRange,
     ts: Timestamp,
@@ -120,7 +120,7 @@ async fn outermost(
     Ok(any.then(|| (copied(batch.key(0)), copied(batch.value(0)))))
 }
 
-fn number(value: &Datum) -> u64 {
+fn to_auto_id(value: &Datum) -> u64 {
     match value {
         Datum::Int(n) => u64::try_from(*n).unwrap_or(0),
         Datum::UInt(n) => *n,

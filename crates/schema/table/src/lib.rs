@@ -96,17 +96,17 @@ pub use encoding::{
 pub use error::{Error, Result};
 pub use fulltext::{fulltext_tokenizer, read_stopwords};
 pub use generated_columns::{
-    AS_IT_WAS, ArrayElementConverter, BackConversion, CheckConstraintValidator, ExprOwner, RowExtender,
-    TableExpr, is_looked_at, newest_column,
+    ArrayElementConverter, BackConversion, CheckConstraintValidator, ExprOwner, OLD_VERSION_QUALIFIER,
+    RowExtender, TableExpr, needs_row_scan, newest_column,
 };
 pub use handle_maker::HandleMaker;
 pub use ilmenite_coprocessor::Checksum as TableChecksum;
-pub use key_bounds::{greatest_auto_id, row_handles};
+pub use key_bounds::{max_auto_id, row_handles};
 pub use limiter::ByteRateLimiter;
 pub use locked_keys::{has_lockable_backfill, rewrites_rows, write_locked_keys};
-pub use partition::{Partitioner, StoredRowPartitioner, check_partitions, may_be_listed};
+pub use partition::{Partitioner, StoredRowPartitioner, check_partitions, is_allowed_in_column_list};
 pub use projection::Projection;
-pub use ranges::{SizedKeyRange, cut_range, cut_range_by_size, part_bytes, whole_tables};
+pub use ranges::{SizedKeyRange, part_bytes, split_range, split_range_by_size, whole_tables};
 pub use referential_actions::{ChildAction, cascade_order, is_char, referenced_columns, without_padding};
 pub use repartition_copier::{RepartitionCopier, ranges_only_in};
 pub use retained::{DefaultFill, has_row_default, is_only_in_key, lacks_default};
@@ -114,6 +114,6 @@ pub use row_numbers::NumberColumn;
 pub use scan::{live as live_scan_options, options as scan_options, stored as stored_scan_options};
 pub use snapshot_correction::{correct_snapshot, is_record_key, take_snapshot};
 pub use terms::{append_cell, append_list, term_number};
-pub use type_change::{TypeChangeValidator, TypeChangeViolation, is_of_wider_type};
+pub use type_change::{TypeChangeValidator, TypeChangeViolation, exceeds_column_type};
 pub use unique_key_notes::{all_notes, append_note_prefix, note_owner, note_range, split_note};
 pub use writer::{ChildRowKeys, ChildRowSearch, Orphan, OrphanRowFinder, TableWriter, foreign_key_layout};

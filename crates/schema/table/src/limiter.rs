@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The maximum duration of a single wait, so that a changed limit or a cancellation takes effect promptly.
-const NAP: Duration = Duration::from_millis(200);
+const MAX_WAIT: Duration = Duration::from_millis(200);
 
 /// A token bucket that may go into debt: a batch of any size passes immediately, and the next batch waits
 /// until the debt is repaid.
@@ -47,7 +47,7 @@ impl ByteRateLimiter {
             .and_then(|at| at.checked_duration_since(now))
             .filter(|w| !w.is_zero())
         {
-            return Some(wait.min(NAP));
+            return Some(wait.min(MAX_WAIT));
         }
         let seconds = bytes as f64 / state.bytes_per_second as f64;
         state.free_at = Some(now + Duration::from_secs_f64(seconds.min(86_400.0)));
@@ -65,9 +65,9 @@ mod tests {
         assert_eq!(limiter.take(u64::MAX), None, "no limit");
         limiter.set_rate(1);
         assert_eq!(limiter.take(1 << 40), None, "the first goes out at once");
-        assert_eq!(limiter.take(1), Some(NAP));
+        assert_eq!(limiter.take(1), Some(MAX_WAIT));
         limiter.set_rate(1);
-        assert_eq!(limiter.take(1), Some(NAP), "the same rate changes nothing");
+        assert_eq!(limiter.take(1), Some(MAX_WAIT), "the same rate changes nothing");
         limiter.set_rate(1 << 40);
         assert_eq!(limiter.take(1), None);
         limiter.set_rate(0);

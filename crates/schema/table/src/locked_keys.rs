@@ -26,7 +26,7 @@ use ilmenite_codec::row::RowWriter;
 use ilmenite_store::{Check, Transaction};
 
 use crate::error::Result;
-use crate::generated_columns::{RowExtender, is_looked_at};
+use crate::generated_columns::{RowExtender, needs_row_scan};
 use crate::retained::is_saved_from_key;
 use crate::row_numbers::NumberColumn;
 use crate::unique_key_notes::append_note;
@@ -36,18 +36,18 @@ const BATCH_KEYS: usize = 256;
 
 /// Returns whether a job may be ingesting keys of this table that transactions can lock.
 pub fn has_lockable_backfill(table: &TableInfo) -> bool {
-    rewrites_rows(table) || table.row_numbering.is_some() || unique_builds(table).next().is_some()
+    rewrites_rows(table) || table.row_numbering.is_some() || building_unique_indexes(table).next().is_some()
 }
 
 /// Returns whether a job is adding a stored column to the existing rows.
 pub fn rewrites_rows(table: &TableInfo) -> bool {
     let mut columns = table.columns.iter();
     columns.any(|column| {
-        (column.generated.stored && is_looked_at(table, column)) || is_saved_from_key(table, column)
+        (column.generated.stored && needs_row_scan(table, column)) || is_saved_from_key(table, column)
     })
 }
 
-fn unique_builds(table: &TableInfo) -> impl Iterator<Item = &IndexInfo> {
+fn building_unique_indexes(table: &TableInfo) -> impl Iterator<Item = &IndexInfo> {
     let indexes = table.indexes.iter();
     indexes.filter(|index| index.unique && index.building_job.is_some() && index.state.writes())
 }
@@ -68,7 +68,7 @@ pub async fn write_locked_keys(txn: &mut Transaction, catalog: &Catalog, tables:
             if rewrites_rows(table) || table.row_numbering.is_some() {
                 write_rows(txn, catalog, table, &keys).await?;
             }
-            for index in unique_builds(table) {
+            for index in building_unique_indexes(table) {
                 write_entries(txn, table, index, &keys).await?;
             }
         }
@@ -95,7 +95,8 @@ async fn write_rows(
         return Ok(());
     }
     txn.keep_in_memory();
-    if let Some(numbers) = NumberColumn::of(table)?.filter(|column| column.numbering.writers_allocate) {
+    if let Some(numbers) = NumberColumn::for_table(table)?.filter(|column| column.numbering.writers_allocate)
+    {
         for row in locked.iter_mut().filter_map(|(_, row)| row.as_mut()) {
             if numbers.read(row)?.is_none() {
                 let (number, mut numbered) = (numbers.reserve(catalog, 1).await? + 1, Vec::new());
@@ -104,12 +105,12 @@ async fn write_rows(
             }
         }
     }
-    let mut extension = RowExtender::of_new_columns(table)?;
+    let mut extender = RowExtender::for_new_columns(table)?;
     for (key, row) in locked {
         // Skip a locked key that has no row. The row was deleted or never existed, so there is no backfilled
         // version to protect.
         let Some(row) = row else { continue };
-        match extension.extended(&row, decode_record_handle(&key)?) {
+        match extender.extended(&row, decode_record_handle(&key)?) {
             Ok(row) => txn.put(key, row.into_owned(), Check::None)?,
             // The new columns cannot be computed for this row. The backfill job fails on it too, so there is
             // no backfilled version to protect.

@@ -18,11 +18,11 @@ use jiff::tz::TimeZone;
 
 use crate::error::{Error, Result};
 use crate::generated_columns::{ExprOwner, TableExpr};
-pub use rules::{check_partitions, may_be_listed};
+pub use rules::{check_partitions, is_allowed_in_column_list};
 pub use stored_rows::StoredRowPartitioner;
 
 /// The key that sorts after all others. It represents a partition bound whose first value is MAXVALUE.
-const AFTER_ALL: u8 = 0xff;
+const MAXVALUE_KEY_BYTE: u8 = 0xff;
 
 /// The compiled partitioning rules of one table version.
 pub struct Partitioner {
@@ -32,17 +32,17 @@ pub struct Partitioner {
     by_id: Vec<(TableId, usize)>,
     /// The positions of the partitioning columns.
     columns: Vec<usize>,
-    of: PartitioningValue,
-    places: PartitionMapping,
+    value: PartitioningValue,
+    mapping: PartitionMapping,
     /// Whether any partitioning column is a TIMESTAMP.
     reads_timestamps: bool,
     /// Whether the partitioning expression is a monotonically increasing function of a single column.
-    grows: bool,
+    is_monotonic: bool,
     /// Whether the expression is `TO_DAYS` or `TO_SECONDS`. They return NULL for dates with a zero month or
     /// day, so such rows go to the partition for NULL.
-    counts_days: bool,
+    uses_to_days: bool,
     /// Whether the table uses RANGE COLUMNS or LIST COLUMNS partitioning.
-    by_list_of_columns: bool,
+    uses_column_list: bool,
     context: EvalContext,
 }
 
@@ -50,19 +50,19 @@ pub struct Partitioner {
 #[derive(Debug)]
 enum PartitioningValue {
     Columns(Vec<ColumnCodec>),
-    Number(Expr),
+    Expression(Expr),
     /// A CRC-32 of the column values, for KEY partitioning.
-    Sum(Vec<FieldType>),
+    KeyHash(Vec<FieldType>),
 }
 
 #[derive(Debug)]
 enum PartitionMapping {
     /// For RANGE partitioning, the exclusive upper bound of each partition, in ascending order.
-    Ends(Vec<Vec<u8>>),
+    RangeBounds(Vec<Vec<u8>>),
     /// For LIST partitioning, the sorted values with their partitions, and the DEFAULT partition if there is
     /// one.
-    Values(Vec<(Vec<u8>, usize)>, Option<usize>),
-    Remainders,
+    ListValues(Vec<(Vec<u8>, usize)>, Option<usize>),
+    Modulo,
 }
 
 impl std::fmt::Debug for Partitioner {
@@ -73,7 +73,7 @@ impl std::fmt::Debug for Partitioner {
 
 impl Partitioner {
     /// Returns the table's cached partitioner, or `None` if the table is not partitioned.
-    pub fn of(table: &TableInfo) -> Result<Option<Arc<Partitioner>>> {
+    pub fn for_table(table: &TableInfo) -> Result<Option<Arc<Partitioner>>> {
         let Some(partition) = &table.partition else {
             return Ok(None);
         };
@@ -82,35 +82,42 @@ impl Partitioner {
     }
 
     pub(crate) fn new(table: &TableInfo, partition: &PartitionInfo) -> Result<Partitioner> {
-        let (columns, of) = decides(table, partition)?;
+        let (columns, value) = compile_partitioning_value(table, partition)?;
         let is_timestamp = |at: &usize| table.columns[*at].field_type.tp == TypeCode::Timestamp;
-        let ids: Vec<TableId> = partition.definitions.iter().map(|one| one.id).collect();
+        let ids: Vec<TableId> = partition
+            .definitions
+            .iter()
+            .map(|definition| definition.id)
+            .collect();
         let mut by_id: Vec<_> = ids.iter().copied().zip(0..).collect();
         by_id.sort_unstable();
-        let mut made = Partitioner {
+        let mut partitioner = Partitioner {
             kind: partition.kind,
             ids,
             by_id,
             reads_timestamps: columns.iter().any(is_timestamp),
             columns,
-            of,
-            places: PartitionMapping::Remainders,
-            grows: grows(&partition.expression),
-            counts_days: ["to_days(", "to_seconds("]
+            value,
+            mapping: PartitionMapping::Modulo,
+            is_monotonic: is_monotonic(&partition.expression),
+            uses_to_days: ["to_days(", "to_seconds("]
                 .iter()
                 .any(|begin| partition.expression.starts_with(begin)),
-            by_list_of_columns: !partition.columns.is_empty(),
+            uses_column_list: !partition.columns.is_empty(),
             context: EvalContext::for_tables(),
         };
-        made.places = match partition.kind {
-            PartitionKind::Hash | PartitionKind::Key => PartitionMapping::Remainders,
+        partitioner.mapping = match partition.kind {
+            PartitionKind::Hash | PartitionKind::Key => PartitionMapping::Modulo,
             PartitionKind::Range => {
-                let ends = partition.definitions.iter().map(|one| made.end_of(table, one));
-                PartitionMapping::Ends(ends.collect::<Result<_>>()?)
+                let ends = partition
+                    .definitions
+                    .iter()
+                    .map(|definition| partitioner.range_bound(table, definition));
+                PartitionMapping::RangeBounds(ends.collect::<Result<_>>()?)
             }
-            PartitionKind::List => made.values_of(table, partition)?,
+            PartitionKind::List => partitioner.list_mapping(table, partition)?,
         };
-        Ok(made)
+        Ok(partitioner)
     }
 
     pub fn ids(&self) -> &[TableId] {
@@ -118,7 +125,7 @@ impl Partitioner {
     }
 
     /// Returns the position of the partition with this id, or `None` if the partition no longer exists.
-    pub fn place_of(&self, id: TableId) -> Option<usize> {
+    pub fn position_of(&self, id: TableId) -> Option<usize> {
         let found = self.by_id.binary_search_by_key(&id, |(known, _)| *known);
         found.ok().map(|at| self.by_id[at].1)
     }
@@ -130,43 +137,43 @@ impl Partitioner {
 
     /// Returns whether the partitions are ranges or lists of column values, encoded like the keys of an index
     /// on those columns.
-    pub fn has_keys_of_columns(&self) -> bool {
-        matches!(self.of, PartitioningValue::Columns(_))
-            && !matches!(self.places, PartitionMapping::Remainders)
+    pub fn has_column_keys(&self) -> bool {
+        matches!(self.value, PartitioningValue::Columns(_))
+            && !matches!(self.mapping, PartitionMapping::Modulo)
     }
 
     /// Returns whether the rows of each partition sort after those of earlier partitions by the partitioning
     /// columns.
     pub fn is_in_order(&self) -> bool {
-        self.has_keys_of_columns() && matches!(self.places, PartitionMapping::Ends(_))
+        self.has_column_keys() && matches!(self.mapping, PartitionMapping::RangeBounds(_))
     }
 
     /// Returns the position of a row's partition, or `None` if the row fits no partition. TIMESTAMP values
     /// are in `zone`, or in UTC if `zone` is `None`.
-    pub fn place(&self, row: &[Datum], zone: Option<&TimeZone>) -> Result<Option<usize>> {
-        let moved;
+    pub fn locate(&self, row: &[Datum], zone: Option<&TimeZone>) -> Result<Option<usize>> {
+        let utc_row;
         let row = match zone {
             Some(zone) if self.reads_timestamps => {
-                moved = self.in_utc(row, zone)?;
-                &moved
+                utc_row = self.in_utc(row, zone)?;
+                &utc_row
             }
             _ => row,
         };
-        if let PartitionMapping::Remainders = &self.places {
-            return Ok(Some(self.remainder(row)?));
+        if let PartitionMapping::Modulo = &self.mapping {
+            return Ok(Some(self.hash_position(row)?));
         }
         let key = self.key(row)?;
-        Ok(match &self.places {
-            PartitionMapping::Ends(ends) => {
+        Ok(match &self.mapping {
+            PartitionMapping::RangeBounds(ends) => {
                 Some(ends.partition_point(|end| *end <= key)).filter(|at| *at < ends.len())
             }
-            PartitionMapping::Values(values, rest) => {
+            PartitionMapping::ListValues(values, default) => {
                 match values.binary_search_by(|(value, _)| value.cmp(&key)) {
                     Ok(at) => Some(values[at].1),
-                    Err(_) => *rest,
+                    Err(_) => *default,
                 }
             }
-            PartitionMapping::Remainders => None,
+            PartitionMapping::Modulo => None,
         })
     }
 
@@ -174,22 +181,22 @@ impl Partitioner {
     /// means unbounded. `point` means that the range covers a single value.
     pub fn within(&self, start: &[u8], end: &[u8], point: bool) -> Vec<usize> {
         let before_end = |key: &[u8]| end.is_empty() || key < end;
-        match &self.places {
-            PartitionMapping::Ends(ends) => {
-                let first = ends.partition_point(|of| &of[..] <= start);
-                let last = ends.partition_point(|of| before_end(of));
+        match &self.mapping {
+            PartitionMapping::RangeBounds(ends) => {
+                let first = ends.partition_point(|bound| &bound[..] <= start);
+                let last = ends.partition_point(|bound| before_end(bound));
                 (first..(last + 1).min(ends.len())).collect()
             }
-            PartitionMapping::Values(values, rest) => {
+            PartitionMapping::ListValues(values, default) => {
                 let first = values.partition_point(|(value, _)| &value[..] < start);
                 let named = values[first..].iter().take_while(|(value, _)| before_end(value));
                 let mut found: Vec<usize> = named.map(|(_, at)| *at).collect();
                 if !point || found.is_empty() {
-                    found.extend(rest);
+                    found.extend(default);
                 }
                 found
             }
-            PartitionMapping::Remainders => (0..self.ids.len()).collect(),
+            PartitionMapping::Modulo => (0..self.ids.len()).collect(),
         }
     }
 
@@ -201,7 +208,7 @@ impl Partitioner {
         high: Option<&[Datum]>,
         zone: &TimeZone,
     ) -> Result<Option<Vec<usize>>> {
-        if !self.grows || !matches!(self.places, PartitionMapping::Ends(_)) {
+        if !self.is_monotonic || !matches!(self.mapping, PartitionMapping::RangeBounds(_)) {
             return Ok(None);
         }
         let ends = (low, high);
@@ -218,7 +225,7 @@ impl Partitioner {
         };
         let end = high.map_or(Vec::new(), |key| prefix_next(&key));
         let mut found = self.within(&low.unwrap_or_default(), &end, false);
-        if self.counts_days && !found.contains(&0) && !self.is_in_month(ends) {
+        if self.uses_to_days && !found.contains(&0) && !self.is_in_month(ends) {
             found.insert(0, 0);
         }
         Ok(Some(found))
@@ -239,10 +246,10 @@ impl Partitioner {
     }
 
     /// Returns the error for a row that fits no partition.
-    pub(crate) fn no_place(&self, row: &[Datum]) -> SqlError {
-        let value = match &self.of {
-            _ if self.by_list_of_columns => return SqlError::no_partition_for("from column_list"),
-            PartitioningValue::Number(expr) => expr.eval(row, &self.context).unwrap_or(Datum::Null),
+    pub(crate) fn no_partition_error(&self, row: &[Datum]) -> SqlError {
+        let value = match &self.value {
+            _ if self.uses_column_list => return SqlError::no_partition_for("from column_list"),
+            PartitioningValue::Expression(expr) => expr.eval(row, &self.context).unwrap_or(Datum::Null),
             _ => row[self.columns[0]].clone(),
         };
         let text = match value {
@@ -268,13 +275,13 @@ impl Partitioner {
     }
 
     fn key(&self, row: &[Datum]) -> Result<Vec<u8>> {
-        match &self.of {
+        match &self.value {
             PartitioningValue::Columns(codecs) => {
                 let values = self.columns.iter().map(|at| &row[*at]);
-                key_of_columns(codecs, values)
+                encode_column_key(codecs, values)
             }
-            PartitioningValue::Number(expr) => self.key_of_number(&expr.eval(row, &self.context)?),
-            PartitioningValue::Sum(_) => Err(Error::Bug(
+            PartitioningValue::Expression(expr) => self.encode_number_key(&expr.eval(row, &self.context)?),
+            PartitioningValue::KeyHash(_) => Err(Error::Bug(
                 "a range or list key was requested for a table that is partitioned by KEY".into(),
             )),
         }
@@ -282,7 +289,7 @@ impl Partitioner {
 
     /// Encodes the result of the partitioning expression as a key. NULL is the empty key, which sorts before
     /// all numbers.
-    fn key_of_number(&self, value: &Datum) -> Result<Vec<u8>> {
+    fn encode_number_key(&self, value: &Datum) -> Result<Vec<u8>> {
         if *value == Datum::Null {
             return Ok(Vec::new());
         }
@@ -291,11 +298,11 @@ impl Partitioner {
         Ok(number.to_be_bytes()[7..].to_vec())
     }
 
-    fn remainder(&self, row: &[Datum]) -> Result<usize> {
+    fn hash_position(&self, row: &[Datum]) -> Result<usize> {
         let count = self.ids.len() as i64;
-        let types = match &self.of {
-            PartitioningValue::Sum(types) => types,
-            PartitioningValue::Number(expr) => {
+        let types = match &self.value {
+            PartitioningValue::KeyHash(types) => types,
+            PartitioningValue::Expression(expr) => {
                 let number = match expr.eval(row, &self.context)? {
                     Datum::Null => 0,
                     Datum::Int(n) => n,
@@ -312,69 +319,72 @@ impl Partitioner {
                 return Ok((number % count).unsigned_abs() as usize);
             }
         };
-        let mut sum = crc32fast::Hasher::new();
+        let mut hasher = crc32fast::Hasher::new();
         for (at, ty) in self.columns.iter().zip(types) {
             match &row[*at] {
-                Datum::Null => sum.update(&[0]),
+                Datum::Null => hasher.update(&[0]),
                 value => {
-                    let text = ilmenite_expr::text_of(&with_digits_of(value, ty), ty);
+                    let text = ilmenite_expr::text_of(&normalize_for_hash(value, ty), ty);
                     if ty.is_string() && !ty.is_binary_string() {
                         let mut key = Vec::with_capacity(text.len() * 2);
                         ty.collation.sort_key(&text, &mut key);
-                        sum.update(&key);
+                        hasher.update(&key);
                     } else {
-                        sum.update(&text);
+                        hasher.update(&text);
                     }
                 }
             }
         }
-        Ok(sum.finalize() as usize % self.ids.len())
+        Ok(hasher.finalize() as usize % self.ids.len())
     }
 
-    fn end_of(&self, table: &TableInfo, one: &PartitionDefinition) -> Result<Vec<u8>> {
-        let known = one.less_than.iter().take_while(|value| *value != "MAXVALUE");
-        let end = self.key_of_texts(table, known)?;
-        if !one.less_than.iter().any(|value| value == "MAXVALUE") {
+    fn range_bound(&self, table: &TableInfo, definition: &PartitionDefinition) -> Result<Vec<u8>> {
+        let known = definition
+            .less_than
+            .iter()
+            .take_while(|value| *value != "MAXVALUE");
+        let end = self.encode_text_key(table, known)?;
+        if !definition.less_than.iter().any(|value| value == "MAXVALUE") {
             return Ok(end);
         }
         // For a range bound that contains MAXVALUE, return a key that sorts after every key that starts with
         // the values before MAXVALUE.
         Ok(match end.is_empty() {
-            true => vec![AFTER_ALL],
+            true => vec![MAXVALUE_KEY_BYTE],
             false => prefix_next(&end),
         })
     }
 
-    fn values_of(&self, table: &TableInfo, partition: &PartitionInfo) -> Result<PartitionMapping> {
-        let (mut values, mut rest) = (Vec::new(), None);
-        for (at, one) in partition.definitions.iter().enumerate() {
-            for tuple in &one.in_values {
+    fn list_mapping(&self, table: &TableInfo, partition: &PartitionInfo) -> Result<PartitionMapping> {
+        let (mut values, mut default) = (Vec::new(), None);
+        for (at, definition) in partition.definitions.iter().enumerate() {
+            for tuple in &definition.in_values {
                 match &tuple[..] {
-                    [only] if only == "DEFAULT" => rest = Some(at),
-                    tuple => values.push((self.key_of_texts(table, tuple)?, at)),
+                    [only] if only == "DEFAULT" => default = Some(at),
+                    tuple => values.push((self.encode_text_key(table, tuple)?, at)),
                 }
             }
         }
         values.sort_unstable();
-        Ok(PartitionMapping::Values(values, rest))
+        Ok(PartitionMapping::ListValues(values, default))
     }
 
     /// Encodes partition bounds or list values from the catalog as a key. `texts` holds the values of the
     /// leading partitioning columns, or the value of the partitioning expression.
-    fn key_of_texts<'t>(
+    fn encode_text_key<'t>(
         &self,
         table: &TableInfo,
         texts: impl IntoIterator<Item = &'t String>,
     ) -> Result<Vec<u8>> {
         let mut texts = texts.into_iter();
-        match &self.of {
+        match &self.value {
             PartitioningValue::Columns(codecs) => {
                 let values = self.columns.iter().zip(texts);
-                let values = values.map(|(at, text)| value_of(text, &table.columns[*at].field_type));
-                key_of_columns(codecs, &values.collect::<Result<Vec<_>>>()?)
+                let values = values.map(|(at, text)| parse_value(text, &table.columns[*at].field_type));
+                encode_column_key(codecs, &values.collect::<Result<Vec<_>>>()?)
             }
             _ => match texts.next() {
-                Some(text) => self.key_of_number(&number_of(text)?),
+                Some(text) => self.encode_number_key(&parse_number(text)?),
                 None => Ok(Vec::new()),
             },
         }
@@ -383,7 +393,7 @@ impl Partitioner {
 
 /// Normalizes a value before hashing. A time in a lookup may have more or fewer fractional digits than the
 /// column.
-fn with_digits_of(value: &Datum, ty: &FieldType) -> Datum {
+fn normalize_for_hash(value: &Datum, ty: &FieldType) -> Datum {
     let digits = ty.decimal.clamp(0, 6) as u8;
     match value {
         Datum::Time(time) => Datum::Time(time.with_fsp(digits)),
@@ -396,7 +406,7 @@ fn with_digits_of(value: &Datum, ty: &FieldType) -> Datum {
 }
 
 /// The monotonically increasing partitioning expressions, as the SQL text before and after the column name.
-const GROWING: [(&str, &str); 8] = [
+const MONOTONIC_EXPRESSIONS: [(&str, &str); 8] = [
     ("to_days(", ")"),
     ("to_seconds(", ")"),
     ("unix_timestamp(", ")"),
@@ -407,10 +417,10 @@ const GROWING: [(&str, &str); 8] = [
     ("floor(", ")"),
 ];
 
-fn grows(expression: &str) -> bool {
-    GROWING.iter().any(|(before, behind)| {
+fn is_monotonic(expression: &str) -> bool {
+    MONOTONIC_EXPRESSIONS.iter().any(|(before, after)| {
         let inner = expression.strip_prefix(before);
-        let inner = inner.and_then(|rest| rest.strip_suffix(behind));
+        let inner = inner.and_then(|rest| rest.strip_suffix(after));
         let name = inner.and_then(|inner| inner.strip_prefix('`')?.strip_suffix('`'));
         name.is_some_and(|name| !name.contains('`'))
     })
@@ -418,7 +428,10 @@ fn grows(expression: &str) -> bool {
 
 /// Returns the positions of the partitioning columns, and the method that derives the partitioning value from
 /// them.
-fn decides(table: &TableInfo, partition: &PartitionInfo) -> Result<(Vec<usize>, PartitioningValue)> {
+fn compile_partitioning_value(
+    table: &TableInfo,
+    partition: &PartitionInfo,
+) -> Result<(Vec<usize>, PartitioningValue)> {
     if partition.expression.is_empty() {
         let columns = partition.columns.iter().map(|name| {
             let column = table.column(&name.original);
@@ -428,22 +441,22 @@ fn decides(table: &TableInfo, partition: &PartitionInfo) -> Result<(Vec<usize>, 
         });
         let columns = columns.collect::<Result<Vec<_>, _>>()?;
         let types = columns.iter().map(|at| &table.columns[*at].field_type);
-        let of = match partition.kind {
-            PartitionKind::Key => PartitioningValue::Sum(types.cloned().collect()),
+        let value = match partition.kind {
+            PartitionKind::Key => PartitioningValue::KeyHash(types.cloned().collect()),
             _ => PartitioningValue::Columns(types.map(ColumnCodec::new).collect::<Result<_, _>>()?),
         };
-        return Ok((columns, of));
+        return Ok((columns, value));
     }
-    let made = TableExpr::new(table, &partition.expression, ExprOwner::Partitions)?;
+    let compiled = TableExpr::new(table, &partition.expression, ExprOwner::Partitions)?;
     let integer = |at: &usize| table.columns[*at].field_type.is_integer();
-    let of = match made.is_column() && made.reads.iter().all(integer) {
-        true => PartitioningValue::Columns(vec![ColumnCodec::new(made.expr.field_type())?]),
-        false => PartitioningValue::Number(made.expr),
+    let value = match compiled.is_column() && compiled.reads.iter().all(integer) {
+        true => PartitioningValue::Columns(vec![ColumnCodec::new(compiled.expr.field_type())?]),
+        false => PartitioningValue::Expression(compiled.expr),
     };
-    Ok((made.reads, of))
+    Ok((compiled.reads, value))
 }
 
-fn key_of_columns<'d>(
+fn encode_column_key<'d>(
     codecs: &[ColumnCodec],
     values: impl IntoIterator<Item = &'d Datum>,
 ) -> Result<Vec<u8>> {
@@ -455,12 +468,12 @@ fn key_of_columns<'d>(
 }
 
 /// Parses a partition value as stored in the catalog: NULL, a number or a quoted string.
-fn value_of(text: &str, ty: &FieldType) -> Result<Datum> {
+fn parse_value(text: &str, ty: &FieldType) -> Result<Datum> {
     if text == "NULL" {
         return Ok(Datum::Null);
     }
     if ty.is_integer() {
-        return number_of(text);
+        return parse_number(text);
     }
     let inner = text.strip_prefix('\'').and_then(|text| text.strip_suffix('\''));
     let mut plain = String::with_capacity(text.len());
@@ -475,7 +488,7 @@ fn value_of(text: &str, ty: &FieldType) -> Result<Datum> {
     Ok(Datum::parse_default(&plain, ty, DateFlags::ZEROS)?)
 }
 
-fn number_of(text: &str) -> Result<Datum> {
+fn parse_number(text: &str) -> Result<Datum> {
     if text == "NULL" {
         return Ok(Datum::Null);
     }

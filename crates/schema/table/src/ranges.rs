@@ -20,7 +20,7 @@ pub struct SizedKeyRange {
 }
 
 impl SizedKeyRange {
-    pub fn of(region: Region) -> Self {
+    pub fn from_region(region: Region) -> Self {
         SizedKeyRange {
             range: region.range,
             bytes: region.approximate_bytes,
@@ -35,13 +35,13 @@ pub fn part_bytes(total_bytes: u64, workers: u32) -> u64 {
 
 /// Splits `whole` at the boundaries of `pieces` into ranges of similar size. The ranges always cover exactly
 /// `whole`, even if the pieces are inaccurate.
-pub fn cut_range(whole: &KeyRange, pieces: &[SizedKeyRange], workers: u32) -> Vec<KeyRange> {
+pub fn split_range(whole: &KeyRange, pieces: &[SizedKeyRange], workers: u32) -> Vec<KeyRange> {
     let total: u64 = pieces.iter().map(|p| p.bytes).sum();
-    cut_range_by_size(whole, pieces, part_bytes(total, workers))
+    split_range_by_size(whole, pieces, part_bytes(total, workers))
 }
 
-/// Works like `cut_range`, with ranges of at least `target` bytes, except for the last.
-pub fn cut_range_by_size(whole: &KeyRange, pieces: &[SizedKeyRange], target: u64) -> Vec<KeyRange> {
+/// Works like `split_range`, with ranges of at least `target` bytes, except for the last.
+pub fn split_range_by_size(whole: &KeyRange, pieces: &[SizedKeyRange], target: u64) -> Vec<KeyRange> {
     let mut ranges = Vec::new();
     let mut start = whole.start.clone();
     let mut bytes = 0;

@@ -16,14 +16,14 @@ pub struct ChildAction {
 impl ChildAction {
     /// Returns the action for a row of `parent` that has changed from `old` to `new` or was deleted, or `None`
     /// if its children stay as they are.
-    pub fn of(
+    pub fn for_parent_change(
         parent: &TableInfo,
-        referral: &ForeignKeyBackReference,
+        back_reference: &ForeignKeyBackReference,
         old: &[Datum],
         new: Option<&[Datum]>,
     ) -> Option<Self> {
-        let action = new.map_or(referral.on_delete, |_| referral.on_update);
-        let columns = || referenced_columns(parent, referral);
+        let action = new.map_or(back_reference.on_delete, |_| back_reference.on_update);
+        let columns = || referenced_columns(parent, back_reference);
         // InnoDB compares bytes, so a change of letter case also cascades.
         let is_unchanged = new.is_some_and(|new| columns().all(|at| new[at] == old[at]));
         if !action.changes_rows() || is_unchanged || columns().any(|at| old[at].is_null()) {
@@ -32,7 +32,7 @@ impl ChildAction {
         let key_of = |row: &[Datum]| columns().map(|at| row[at].clone()).collect();
         let values = match action {
             ReferentialAction::Cascade => new.map(key_of),
-            _ => Some(vec![Datum::Null; referral.columns.len()]),
+            _ => Some(vec![Datum::Null; back_reference.columns.len()]),
         };
         Some(ChildAction {
             key: key_of(old),
@@ -44,9 +44,9 @@ impl ChildAction {
 /// Iterates over the offsets of a foreign key's columns in the parent table.
 pub fn referenced_columns(
     parent: &TableInfo,
-    referral: &ForeignKeyBackReference,
+    back_reference: &ForeignKeyBackReference,
 ) -> impl Iterator<Item = usize> {
-    referral
+    back_reference
         .columns
         .iter()
         .filter_map(|id| Some(parent.column_by_id(*id)?.offset))
@@ -55,18 +55,21 @@ pub fn referenced_columns(
 /// Returns the order in which InnoDB processes the foreign keys that reference `parent`, as indexes into
 /// `referred_by`. Foreign keys that reference the primary key come first, and ties are ordered by name.
 pub fn cascade_order(parent: &TableInfo, child_of: &dyn Fn(TableId) -> Option<TableRef>) -> Vec<usize> {
-    let referrals = &parent.foreign_keys.referred_by;
-    let of_index = || Some(&parent.columns[parent.primary_index()?.columns.first()?.offset]);
-    let primary = parent.handle_column().or_else(of_index).map(|column| column.id);
-    let mut order: Vec<usize> = (0..referrals.len()).collect();
+    let back_references = &parent.foreign_keys.referred_by;
+    let first_primary_column = || Some(&parent.columns[parent.primary_index()?.columns.first()?.offset]);
+    let primary = parent
+        .handle_column()
+        .or_else(first_primary_column)
+        .map(|column| column.id);
+    let mut order: Vec<usize> = (0..back_references.len()).collect();
     order.sort_by_cached_key(|at| {
-        let referral = &referrals[*at];
-        let child = child_of(referral.child.table);
+        let back_reference = &back_references[*at];
+        let child = child_of(back_reference.child.table);
         let key = child
             .as_ref()
-            .and_then(|child| child.foreign_keys.by_id(referral.foreign_key));
+            .and_then(|child| child.foreign_keys.by_id(back_reference.foreign_key));
         (
-            referral.columns.first().copied() != primary,
+            back_reference.columns.first().copied() != primary,
             key.map(|key| key.name.original.clone()),
         )
     });
@@ -76,15 +79,15 @@ pub fn cascade_order(parent: &TableInfo, child_of: &dyn Fn(TableId) -> Option<Ta
 /// Returns the offsets of a foreign key's columns in the child table.
 pub(crate) fn referencing_columns(
     child: &TableInfo,
-    referral: &ForeignKeyBackReference,
+    back_reference: &ForeignKeyBackReference,
 ) -> Result<Vec<usize>> {
-    let key = child.foreign_keys.by_id(referral.foreign_key);
+    let key = child.foreign_keys.by_id(back_reference.foreign_key);
     let names = key.map_or(&[][..], |key| &key.columns);
     let columns: Vec<usize> = names
         .iter()
         .filter_map(|name| child.column(&name.original).map(|column| column.offset))
         .collect();
-    if columns.len() != referral.columns.len() {
+    if columns.len() != back_reference.columns.len() {
         return Err(Error::Bug(format!(
             "a foreign key of table {} or one of its columns is missing",
             child.name

@@ -44,7 +44,7 @@ impl RowRelocator {
         let method = if layout.converts {
             RelocationMethod::Convert {
                 converter: Box::new(RowConverter::new(table, target)?),
-                row_ids: NumberColumn::of(table)?,
+                row_ids: NumberColumn::for_table(table)?,
                 keeps_handle: !target.has_clustered_key() && table.row_numbering.is_none(),
             }
         } else {

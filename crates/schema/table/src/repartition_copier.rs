@@ -20,15 +20,15 @@ use crate::relocation::RowRelocator;
 
 pub struct RepartitionCopier {
     /// The mapping from rows to target partitions, or `None` if the target table is not partitioned.
-    places: Option<StoredRowPartitioner>,
-    whole: TableId,
+    partitioner: Option<StoredRowPartitioner>,
+    table_id: TableId,
     row_ids: Option<RowIdRenumbering>,
     /// The conversion of each row, if the target has another key or encoding.
     relocator: Option<Box<RowRelocator>>,
     /// The ids of the partitions that the repartitioning leaves unchanged, sorted. Their rows are not copied,
     /// but still need entries in the new global indexes.
-    kept: Vec<TableId>,
-    extension: RowExtender,
+    unchanged_partitions: Vec<TableId>,
+    extender: RowExtender,
     /// The encoder for each index, and whether the index is global.
     encoders: Vec<(IndexEncoder, bool)>,
     /// Whether to emit only index entries whose keys must be unique.
@@ -41,28 +41,28 @@ pub struct RepartitionCopier {
 /// A renumbering of hidden row ids, needed because rows from different source partitions may have the same
 /// id.
 struct RowIdRenumbering {
-    greatest: i64,
+    max_row_id: i64,
     /// The source partition ids in ascending order, each with the offset that is added to its row ids.
-    from: Vec<(TableId, i64)>,
+    offsets: Vec<(TableId, i64)>,
 }
 
 impl RowIdRenumbering {
-    /// Returns the renumbering for the table's repartitioning, if one is needed. `gone` lists the partitions
-    /// whose rows are copied.
-    fn of(table: &TableInfo, gone: &[TableId]) -> Option<RowIdRenumbering> {
-        let greatest = table.repartition_target.as_ref()?.row_ids?;
-        let from = gone.iter().zip(0..);
-        let mut from: Vec<_> = from.map(|(id, at)| (*id, greatest * at)).collect();
-        from.sort_unstable();
-        Some(RowIdRenumbering { greatest, from })
+    /// Returns the renumbering for the table's repartitioning, if one is needed. `source_ids` lists the
+    /// partitions whose rows are copied.
+    fn for_table(table: &TableInfo, source_ids: &[TableId]) -> Option<RowIdRenumbering> {
+        let max_row_id = table.repartition_target.as_ref()?.row_ids?;
+        let offsets = source_ids.iter().zip(0..);
+        let mut offsets: Vec<_> = offsets.map(|(id, at)| (*id, max_row_id * at)).collect();
+        offsets.sort_unstable();
+        Some(RowIdRenumbering { max_row_id, offsets })
     }
 
-    /// Returns the new handle of a row from the partition `from`. Row ids above `greatest` are unchanged,
+    /// Returns the new handle of a row from the partition `from`. Row ids above `max_row_id` are unchanged,
     /// because they were allocated after the job started and are already unique.
-    fn other<'h>(&self, from: TableId, handle: HandleRef<'h>) -> HandleRef<'h> {
-        let place = self.from.binary_search_by_key(&from, |(id, _)| *id);
-        match (handle, place) {
-            (HandleRef::Int(id), Ok(at)) if id <= self.greatest => HandleRef::Int(id + self.from[at].1),
+    fn renumber<'h>(&self, from: TableId, handle: HandleRef<'h>) -> HandleRef<'h> {
+        let position = self.offsets.binary_search_by_key(&from, |(id, _)| *id);
+        match (handle, position) {
+            (HandleRef::Int(id), Ok(at)) if id <= self.max_row_id => HandleRef::Int(id + self.offsets[at].1),
             _ => handle,
         }
     }
@@ -70,40 +70,41 @@ impl RowIdRenumbering {
 
 impl RepartitionCopier {
     /// Returns a copier for the table's repartitioning, or `None` if none is in progress.
-    pub fn of(table: &TableInfo) -> Result<Option<RepartitionCopier>> {
+    pub fn for_repartitioning(table: &TableInfo) -> Result<Option<RepartitionCopier>> {
         let Some(new) = table.after_repartitioning() else {
             return Ok(None);
         };
         if let Some(layout) = table.target_layout() {
             return Ok(Some(RepartitionCopier {
                 relocator: Some(Box::new(RowRelocator::new(table, layout)?)),
-                ..RepartitionCopier::filling(&new)?
+                ..RepartitionCopier::for_bulk_load(&new)?
             }));
         }
-        let gone = table.ids_not_in(&new);
-        let copied: BTreeSet<TableId> = gone.iter().copied().collect();
-        let mut kept: Vec<TableId> = table.physical_ids().filter(|id| !copied.contains(id)).collect();
-        kept.sort_unstable();
+        let source_ids = table.ids_not_in(&new);
+        let copied: BTreeSet<TableId> = source_ids.iter().copied().collect();
+        let mut unchanged_partitions: Vec<TableId> =
+            table.physical_ids().filter(|id| !copied.contains(id)).collect();
+        unchanged_partitions.sort_unstable();
         Ok(Some(RepartitionCopier {
-            row_ids: RowIdRenumbering::of(table, &gone),
-            kept,
-            ..RepartitionCopier::filling(&new)?
+            row_ids: RowIdRenumbering::for_table(table, &source_ids),
+            unchanged_partitions,
+            ..RepartitionCopier::for_bulk_load(&new)?
         }))
     }
 
     /// Creates a copier for bulk loading rows into an empty table.
-    pub fn filling(table: &TableInfo) -> Result<RepartitionCopier> {
+    pub fn for_bulk_load(table: &TableInfo) -> Result<RepartitionCopier> {
         let ids: Vec<IndexId> = table.maintained_indexes().map(|index| index.id).collect();
         let encoders = table
             .maintained_indexes()
             .map(|index| Ok((IndexCodec::new(table, index)?.encoder()?, index.is_global())));
         Ok(RepartitionCopier {
-            places: StoredRowPartitioner::of(table)?,
-            whole: table.id,
+            partitioner: StoredRowPartitioner::for_table(table)?,
+            table_id: table.id,
             row_ids: None,
             relocator: None,
-            kept: Vec::new(),
-            extension: RowExtender::for_indexes(table, &ids)?,
+            unchanged_partitions: Vec::new(),
+            extender: RowExtender::for_indexes(table, &ids)?,
             encoders: encoders.collect::<Result<_>>()?,
             only_unique: false,
             key: Vec::new(),
@@ -115,7 +116,7 @@ impl RepartitionCopier {
     /// Omits all index entries.
     pub fn only_rows(self) -> RepartitionCopier {
         RepartitionCopier {
-            extension: RowExtender::default(),
+            extender: RowExtender::default(),
             encoders: Vec::new(),
             ..self
         }
@@ -132,8 +133,8 @@ impl RepartitionCopier {
     /// Appends the row's record and index entries in the target layout to `out`. `from` is the row's current
     /// partition or table.
     ///
-    /// Returns `false` if the row has no valid target partition. [`RepartitionCopier::no_place`] then
-    /// provides the error.
+    /// Returns `false` if the row has no valid target partition. [`RepartitionCopier::no_partition_error`]
+    /// then provides the error.
     pub fn copy(
         &mut self,
         from: TableId,
@@ -153,18 +154,18 @@ impl RepartitionCopier {
                 (handle.as_ref(), *row)
             }
         };
-        let is_kept = |table: TableId| self.kept.binary_search(&table).is_ok();
-        let stays = is_kept(from);
-        let table = match &mut self.places {
+        let is_unchanged = |table: TableId| self.unchanged_partitions.binary_search(&table).is_ok();
+        let stays = is_unchanged(from);
+        let table = match &mut self.partitioner {
             _ if stays => from,
-            None => self.whole,
-            Some(places) => match places.place(&Bytes::copy_from_slice(row), handle)? {
-                Some(table) if !is_kept(table) => table,
+            None => self.table_id,
+            Some(partitioner) => match partitioner.locate(&Bytes::copy_from_slice(row), handle)? {
+                Some(table) if !is_unchanged(table) => table,
                 _ => return Ok(false),
             },
         };
         let handle = match &self.row_ids {
-            Some(row_ids) if !stays => row_ids.other(from, handle),
+            Some(row_ids) if !stays => row_ids.renumber(from, handle),
             _ => handle,
         };
         if !stays {
@@ -174,9 +175,9 @@ impl RepartitionCopier {
         } else if self.encoders.iter().all(|(_, global)| !global) {
             return Ok(true);
         }
-        let row = self.extension.extend(row, handle, &mut self.extended)?;
+        let row = self.extender.extend(row, handle, &mut self.extended)?;
         for (at, (encoder, global)) in self.encoders.iter_mut().enumerate() {
-            if !self.extension.has(at) || (stays && !*global) {
+            if !self.extender.index_includes_row(at) || (stays && !*global) {
                 continue;
             }
             encoder.set_table(table);
@@ -190,21 +191,21 @@ impl RepartitionCopier {
         Ok(true)
     }
 
-    /// Formats the partitioning columns of the last row that was passed to `no_place`.
+    /// Formats the partitioning columns of the last row that was passed to `no_partition_error`.
     pub fn last_values(&self, table: &TableInfo) -> String {
-        self.places
+        self.partitioner
             .as_ref()
-            .map(|places| places.last_values(table))
+            .map(|partitioner| partitioner.last_values(table))
             .unwrap_or_default()
     }
 
     /// Returns the error for a row that fits no partition, or that maps to an unchanged partition and so was
     /// stored in the wrong one.
-    pub fn no_place(&mut self, row: &[u8], handle: HandleRef<'_>) -> Error {
-        match &mut self.places {
-            Some(places) => match places.place(&Bytes::copy_from_slice(row), handle) {
+    pub fn no_partition_error(&mut self, row: &[u8], handle: HandleRef<'_>) -> Error {
+        match &mut self.partitioner {
+            Some(partitioner) => match partitioner.locate(&Bytes::copy_from_slice(row), handle) {
                 Ok(Some(_)) => SqlError::row_in_wrong_partition().into(),
-                Ok(None) => places.no_place().into(),
+                Ok(None) => partitioner.no_partition_error().into(),
                 Err(error) => error,
             },
             None => Error::Bug("cannot copy a row that lacks a value of its new key".into()),
@@ -217,14 +218,14 @@ impl RepartitionCopier {
 pub fn ranges_only_in(one: &TableInfo, other: &TableInfo) -> Vec<KeyRange> {
     let range = |(start, end): (Vec<u8>, Vec<u8>)| KeyRange::new(start, end);
     let ids = one.ids_not_in(other);
-    let in_one_piece = ids == [one.id];
-    let mut ranges = match in_one_piece {
+    let is_unpartitioned = ids == [one.id];
+    let mut ranges = match is_unpartitioned {
         true => vec![range(record_range(one.id))],
         false => whole_tables(ids),
     };
     // List the key range of each index that is stored under the table's own id. The id's whole range cannot
     // be used, because the other table definition may also have keys in it.
-    let own = |index: &&IndexInfo| in_one_piece || index.is_global();
+    let own = |index: &&IndexInfo| is_unpartitioned || index.is_global();
     let indexes = one.indexes.iter().filter(own);
     ranges.extend(indexes.map(|index| range(index_range(one.id, index.id))));
     ranges

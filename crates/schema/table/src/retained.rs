@@ -31,7 +31,10 @@ pub(crate) use restorer::RowRestorer;
 
 /// Returns whether a running job writes this key column into the rows, so that its values outlast the key.
 pub(crate) fn is_saved_from_key(table: &TableInfo, column: &ColumnInfo) -> bool {
-    table.kept_column(column.id).is_some_and(|kept| kept.is_pending) && is_only_in_key(table, column)
+    table
+        .kept_column(column.id)
+        .is_some_and(|retained| retained.is_pending)
+        && is_only_in_key(table, column)
 }
 
 /// Returns whether rows have no cell for the column, because its value is part of their key.
@@ -44,23 +47,29 @@ pub fn is_only_in_key(table: &TableInfo, column: &ColumnInfo) -> bool {
 }
 
 /// Returns the retained column that a running undo restores into `column`.
-fn restoring<'t>(table: &'t TableInfo, column: &ColumnInfo) -> Option<&'t RetainedColumn> {
+fn restore_source<'t>(table: &'t TableInfo, column: &ColumnInfo) -> Option<&'t RetainedColumn> {
     table
         .restored_from(column.id)
         .filter(|_| column.state != SchemaState::Public)
 }
 
 /// Returns the old version of a converted column if `column` is the shadow column that restores it.
-pub(crate) fn reverted_to<'t>(table: &'t TableInfo, column: &ColumnInfo) -> Option<&'t RetainedColumn> {
-    restoring(table, column).filter(|kept| kept.is_converted)
+pub(crate) fn converted_restore_source<'t>(
+    table: &'t TableInfo,
+    column: &ColumnInfo,
+) -> Option<&'t RetainedColumn> {
+    restore_source(table, column).filter(|retained| retained.is_converted)
 }
 
 /// Returns the markers of the dropped columns that a running undo restores.
 fn unfilled_markers(table: &TableInfo) -> Vec<ColumnId> {
-    let restored = table.columns.iter().filter_map(|column| restoring(table, column));
+    let restored = table
+        .columns
+        .iter()
+        .filter_map(|column| restore_source(table, column));
     restored
-        .filter(|kept| !kept.is_converted)
-        .filter_map(|kept| kept.marker)
+        .filter(|retained| !retained.is_converted)
+        .filter_map(|retained| retained.marker)
         .collect()
 }
 
@@ -100,21 +109,21 @@ impl CellReader {
 }
 
 /// The public column that has replaced a retained one. A change of its value outdates the retained value.
-pub(crate) struct PresentColumn {
+pub(crate) struct ReplacementColumn {
     position: usize,
     cell: CellReader,
     /// The column's decoder, if the value is in the row's key.
     key: Option<RowDecoder>,
 }
 
-impl PresentColumn {
-    pub(crate) fn of(table: &TableInfo, kept: &RetainedColumn) -> Result<Option<Box<Self>>> {
-        let replaces = |column: &&ColumnInfo| column.lineage() == kept.column.lineage();
-        let is_replaced = kept.is_converted && !kept.is_pending;
+impl ReplacementColumn {
+    pub(crate) fn for_retained(table: &TableInfo, retained: &RetainedColumn) -> Result<Option<Box<Self>>> {
+        let replaces = |column: &&ColumnInfo| column.lineage() == retained.column.lineage();
+        let is_replaced = retained.is_converted && !retained.is_pending;
         let Some(column) = table.public_columns().find(replaces).filter(|_| is_replaced) else {
             return Ok(None);
         };
-        Ok(Some(Box::new(PresentColumn {
+        Ok(Some(Box::new(ReplacementColumn {
             position: column.offset,
             cell: CellReader::new(column)?,
             key: match is_only_in_key(table, column) {
@@ -145,7 +154,7 @@ impl PresentColumn {
 /// The rule by which writers mark the rows that have no value of a retained column.
 pub(crate) struct Marker {
     id: ColumnId,
-    present: Option<Box<PresentColumn>>,
+    replacement: Option<Box<ReplacementColumn>>,
     inserted: InsertedRows,
 }
 
@@ -161,20 +170,23 @@ enum InsertedRows {
 impl Marker {
     pub(crate) fn new(
         table: &TableInfo,
-        kept: &RetainedColumn,
+        retained: &RetainedColumn,
         id: ColumnId,
         placeholder: Datum,
     ) -> Result<Self> {
-        let inserted = match table.column_by_id(kept.column.id).filter(|_| !kept.is_converted) {
-            _ if kept.is_pending => InsertedRows::Unmarked,
-            Some(_) if kept.restored_as.is_some() => InsertedRows::Unmarked,
+        let inserted = match table
+            .column_by_id(retained.column.id)
+            .filter(|_| !retained.is_converted)
+        {
+            _ if retained.is_pending => InsertedRows::Unmarked,
+            Some(_) if retained.restored_as.is_some() => InsertedRows::Unmarked,
             Some(column) => InsertedRows::MarkedIf(column.offset, placeholder),
             None => InsertedRows::Marked,
         };
-        let present = PresentColumn::of(table, kept)?;
+        let replacement = ReplacementColumn::for_retained(table, retained)?;
         Ok(Marker {
             id,
-            present,
+            replacement,
             inserted,
         })
     }
@@ -186,9 +198,9 @@ impl Marker {
         new: &[Datum],
         zone: Option<&TimeZone>,
     ) -> Result<bool> {
-        Ok(match (old, &self.present) {
+        Ok(match (old, &self.replacement) {
             (Some((_, row)), _) if is_marked(row, &[self.id])? => true,
-            (Some(old), Some(present)) => present.changes(old, new, zone)?,
+            (Some(old), Some(replacement)) => replacement.changes(old, new, zone)?,
             (Some(_), None) => false,
             (None, _) => match &self.inserted {
                 InsertedRows::Marked => true,
@@ -207,11 +219,11 @@ pub(crate) struct RetainedValue {
 }
 
 impl RetainedValue {
-    pub(crate) fn of(table: &TableInfo, shadow: &ColumnInfo) -> Result<Option<Self>> {
-        let Some(kept) = reverted_to(table, shadow) else {
+    pub(crate) fn for_shadow(table: &TableInfo, shadow: &ColumnInfo) -> Result<Option<Self>> {
+        let Some(retained) = converted_restore_source(table, shadow) else {
             return Ok(None);
         };
-        let (cell, marker) = (CellReader::new(&kept.column)?, kept.marker);
+        let (cell, marker) = (CellReader::new(&retained.column)?, retained.marker);
         Ok(Some(RetainedValue {
             cell,
             marker,

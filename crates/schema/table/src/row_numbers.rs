@@ -18,14 +18,14 @@ pub struct NumberColumn {
     offset: usize,
     codec: ColumnCodec,
     /// Converts a number to a value of the column's type.
-    datum: fn(u64) -> Datum,
-    greatest: u64,
+    to_datum: fn(u64) -> Datum,
+    max_number: u64,
     /// Whether 0 is a number, as in a column that an undo restores. Only NULL is then replaced.
     keeps_zero: bool,
 }
 
 /// Returns the number that a value stands for. A negative value counts as 0, because it is below all numbers.
-fn number_in(value: &Datum, keeps_zero: bool) -> Option<u64> {
+fn to_row_number(value: &Datum, keeps_zero: bool) -> Option<u64> {
     match *value {
         Datum::Int(number) if number != 0 => Some(u64::try_from(number).unwrap_or(0)),
         Datum::UInt(number) if number != 0 => Some(number),
@@ -38,7 +38,7 @@ fn number_in(value: &Datum, keeps_zero: bool) -> Option<u64> {
 
 impl NumberColumn {
     /// Returns `None` if the table's rows are not being numbered.
-    pub fn of(table: &TableInfo) -> Result<Option<NumberColumn>> {
+    pub fn for_table(table: &TableInfo) -> Result<Option<NumberColumn>> {
         let Some(numbering) = table.row_numbering else {
             return Ok(None);
         };
@@ -50,7 +50,7 @@ impl NumberColumn {
         };
         let column = table.column_by_id(numbering.column).ok_or_else(missing)?;
         let ty = &column.field_type;
-        let (datum, greatest): (fn(u64) -> Datum, u64) = match ty.tp {
+        let (to_datum, max_number): (fn(u64) -> Datum, u64) = match ty.tp {
             TypeCode::Float => (|number| Datum::Float(number as f32), 1 << f32::MANTISSA_DIGITS),
             TypeCode::Double => (|number| Datum::Double(number as f64), 1 << f64::MANTISSA_DIGITS),
             _ if ty.is_unsigned() => (Datum::UInt, ty.integer_range().1),
@@ -62,8 +62,8 @@ impl NumberColumn {
             name: column.name.original.clone(),
             offset: column.offset,
             codec: ColumnCodec::new(ty)?,
-            datum,
-            greatest,
+            to_datum,
+            max_number,
             keeps_zero: table.restored_from(column.id).is_some(),
         }))
     }
@@ -71,7 +71,7 @@ impl NumberColumn {
     /// Returns the number of a stored row, if it has one.
     pub fn read(&self, row: &[u8]) -> Result<Option<u64>> {
         Ok(match RowView::new(row)?.find(self.numbering.column)? {
-            Cell::Value(cell) => number_in(
+            Cell::Value(cell) => to_row_number(
                 &self.codec.decode_cell(cell, &Bytes::new(), None)?,
                 self.keeps_zero,
             ),
@@ -81,17 +81,19 @@ impl NumberColumn {
 
     /// Replaces `out` with the stored row `row`, numbered `number`. All other cells are preserved.
     pub fn write(&self, row: &[u8], number: u64, writer: &mut RowWriter, out: &mut Vec<u8>) -> Result<()> {
-        let (own, mut pending) = (self.numbering.column, Some((self.datum)(number)));
+        let (column_id, mut pending) = (self.numbering.column, Some((self.to_datum)(number)));
         let mut put_number = |writer: &mut RowWriter| match pending.take() {
-            Some(value) => writer.value(own as u32, |data| self.codec.encode_cell(&value, None, data)),
+            Some(value) => writer.value(column_id as u32, |data| {
+                self.codec.encode_cell(&value, None, data)
+            }),
             None => Ok(()),
         };
         writer.clear();
         for cell in RowView::new(row)?.cells() {
             match cell? {
-                (id, _) if id == own => {}
+                (id, _) if id == column_id => {}
                 (id, Cell::Value(bytes)) => {
-                    if id > own {
+                    if id > column_id {
                         put_number(writer)?;
                     }
                     writer.value(id as u32, |data| {
@@ -110,7 +112,7 @@ impl NumberColumn {
 
     /// Fails with error 1264 unless the `count` numbers after `last` fit the column's type.
     pub fn check_fit(&self, last: u64, count: u64) -> Result<()> {
-        match self.greatest.saturating_sub(last) {
+        match self.max_number.saturating_sub(last) {
             left if left < count => Err(SqlError::out_of_range(&self.name, left + 1).into()),
             _ => Ok(()),
         }
@@ -134,7 +136,7 @@ impl NumberColumn {
     ) -> Result<Vec<Option<Vec<Datum>>>> {
         let unnumbered = |change: &RowChange<'_>| {
             let datums = change.new?.datums;
-            number_in(datums.get(self.offset)?, self.keeps_zero)
+            to_row_number(datums.get(self.offset)?, self.keeps_zero)
                 .is_none()
                 .then(|| datums.to_vec())
         };
@@ -144,7 +146,7 @@ impl NumberColumn {
             let missing = || Error::Bug("cannot number a written row without the catalog".into());
             let last = self.reserve(catalog.ok_or_else(missing)?, count).await?;
             for (row, ordinal) in rows.iter_mut().flatten().zip(1..) {
-                row[self.offset] = (self.datum)(last + ordinal);
+                row[self.offset] = (self.to_datum)(last + ordinal);
             }
         }
         Ok(rows)

@@ -41,12 +41,12 @@ pub async fn correct_snapshot(
         return Ok(());
     };
     let mut corrected = Vec::new();
-    let place = |key: &Bytes| decode_table_id(key).unwrap_or_default();
-    let indexes_of = |key: &Bytes| match table_of(place(key)).filter(|table| table.rows_since <= ts.0) {
-        Some(table) => SnapshotIndexEncoders::readable(&table, place(key), ts),
+    let physical_id = |key: &Bytes| decode_table_id(key).unwrap_or_default();
+    let indexes_of = |key: &Bytes| match table_of(physical_id(key)).filter(|table| table.rows_since <= ts.0) {
+        Some(table) => SnapshotIndexEncoders::readable(&table, physical_id(key), ts),
         None => Ok(None),
     };
-    for rows in rows.chunk_by(|a, b| place(a) == place(b)) {
+    for rows in rows.chunk_by(|a, b| physical_id(a) == physical_id(b)) {
         let Some(mut indexes) = indexes_of(&rows[0])? else {
             continue;
         };
@@ -59,8 +59,8 @@ pub async fn correct_snapshot(
             continue;
         };
         // The written rows of the range are those in which the transaction's view differs from the snapshot.
-        let then = txn.store().scan(range.clone(), ts, ScanOptions::default())?;
-        let mut written = ScanDiff::new(then, txn.scan_at(range, ts, ScanOptions::default())?);
+        let at_snapshot = txn.store().scan(range.clone(), ts, ScanOptions::default())?;
+        let mut written = ScanDiff::new(at_snapshot, txn.scan_at(range, ts, ScanOptions::default())?);
         let mut rows = Vec::new();
         while let Some(change) = written.next_change().await? {
             rows.push(change.key);
@@ -86,35 +86,39 @@ async fn correct_rows(
     rows: &[Bytes],
     corrected: &mut Vec<RowCorrections>,
 ) -> Result<()> {
-    let then = txn.store().batch_get(rows, ts).await?;
+    let at_snapshot = txn.store().batch_get(rows, ts).await?;
     let own = txn.batch_get_at(rows, ts).await?;
     // Collect the index entries that differ between the snapshot's version of each row and the
     // transaction's own version, each with its row's position in the batch.
     let mut wanted = Vec::new();
     for (at, row) in rows.iter().enumerate() {
-        let mut then = indexes.entries(row, then[at].as_ref())?;
+        let mut at_snapshot = indexes.entries(row, at_snapshot[at].as_ref())?;
         for (key, value) in indexes.entries(row, own[at].as_ref())? {
-            if then.remove(&key).as_ref() != Some(&value) {
+            if at_snapshot.remove(&key).as_ref() != Some(&value) {
                 wanted.push((at, (key, Some(value)), None));
             }
         }
-        wanted.extend(then.into_iter().map(|(key, old)| (at, (key, None), Some(old))));
+        wanted.extend(
+            at_snapshot
+                .into_iter()
+                .map(|(key, old)| (at, (key, None), Some(old))),
+        );
     }
     // Skip the index entries that the transaction already reads correctly because of its own writes.
     // If no other transaction modified the row, that is all of them.
     let keys: Vec<Bytes> = wanted.iter().map(|(_, (key, _), _)| key.clone()).collect();
-    let mut seen = txn.batch_get_at(&keys, ts).await?.into_iter();
+    let mut visible = txn.batch_get_at(&keys, ts).await?.into_iter();
     wanted.retain(|(_, (_, value), old)| {
-        let seen = seen.next().flatten();
+        let visible = visible.next().flatten();
         // A large transaction spills writes to the store, and such a write may have assigned this
         // unique key to another row. Do not hide the snapshot's entry in that case, because the other
         // row's entry would be hidden too.
-        let is_anothers = txn.has_pieces() && old.is_some() && seen != *old;
-        seen != *value && !is_anothers
+        let belongs_to_other_row = txn.has_pieces() && old.is_some() && visible != *old;
+        visible != *value && !belongs_to_other_row
     });
-    for of_row in wanted.chunk_by(|a, b| a.0 == b.0) {
-        let entries = of_row.iter().map(|(_, entry, _)| entry.clone());
-        corrected.push((rows[of_row[0].0].clone(), entries.collect()));
+    for row_corrections in wanted.chunk_by(|a, b| a.0 == b.0) {
+        let entries = row_corrections.iter().map(|(_, entry, _)| entry.clone());
+        corrected.push((rows[row_corrections[0].0].clone(), entries.collect()));
     }
     if rows.len() == BATCH_ROWS {
         // In-memory reads never wait, so yield to let other tasks run and to allow cancellation.
@@ -124,14 +128,18 @@ async fn correct_rows(
 }
 
 struct SnapshotIndexEncoders {
-    extension: RowExtender,
+    extender: RowExtender,
     encoders: Vec<IndexEncoder>,
 }
 
 impl SnapshotIndexEncoders {
     /// Returns encoders for the indexes that are readable at `ts`, for rows of the table or partition
-    /// `place`. Returns `None` if there are no such indexes.
-    fn readable(table: &TableInfo, place: TableId, ts: Timestamp) -> Result<Option<SnapshotIndexEncoders>> {
+    /// `physical_id`. Returns `None` if there are no such indexes.
+    fn readable(
+        table: &TableInfo,
+        physical_id: TableId,
+        ts: Timestamp,
+    ) -> Result<Option<SnapshotIndexEncoders>> {
         let is_readable = |i: &&IndexInfo| i.state == SchemaState::Public && i.readable_since <= ts.0;
         let indexes: Vec<&IndexInfo> = table.maintained_indexes().filter(is_readable).collect();
         if indexes.is_empty() {
@@ -140,12 +148,12 @@ impl SnapshotIndexEncoders {
         let mut encoders = Vec::with_capacity(indexes.len());
         for index in &indexes {
             let mut encoder = IndexCodec::new(table, index)?.encoder()?;
-            encoder.set_table(place);
+            encoder.set_table(physical_id);
             encoders.push(encoder);
         }
         let ids: Vec<IndexId> = indexes.iter().map(|index| index.id).collect();
-        let extension = RowExtender::for_indexes(table, &ids)?;
-        Ok(Some(SnapshotIndexEncoders { extension, encoders }))
+        let extender = RowExtender::for_indexes(table, &ids)?;
+        Ok(Some(SnapshotIndexEncoders { extender, encoders }))
     }
 
     /// Returns all index entries for one version of the row whose record key is `row`.
@@ -155,10 +163,10 @@ impl SnapshotIndexEncoders {
             return Ok(all);
         };
         let (handle, mut extended) = (decode_record_handle(row)?, Vec::new());
-        let stored = self.extension.extend(stored, handle, &mut extended)?;
+        let stored = self.extender.extend(stored, handle, &mut extended)?;
         let (mut key, mut value) = (Vec::new(), Vec::new());
         for (at, encoder) in self.encoders.iter_mut().enumerate() {
-            if !self.extension.has(at) {
+            if !self.extender.index_includes_row(at) {
                 continue;
             }
             let mut entries = encoder.entries(stored, handle)?;

@@ -25,7 +25,7 @@ pub(crate) enum TermKind {
 
 impl TermKind {
     /// Returns `None` if the index's keys are the values of its columns.
-    pub(crate) fn of(table: &TableInfo, index: &IndexInfo) -> Result<Option<TermKind>> {
+    pub(crate) fn for_index(table: &TableInfo, index: &IndexInfo) -> Result<Option<TermKind>> {
         Ok(Some(if index.is_fulltext() {
             TermKind::Words(Arc::new(IndexedWords(fulltext_tokenizer(table, index)?)))
         } else if index.spatial {

@@ -21,7 +21,7 @@ pub struct TypeChangeValidator {
     decoder: RowDecoder,
     eval: EvalContext,
     /// Whether the change only adds NOT NULL, so that values need no other validation.
-    nulls_alone: bool,
+    only_adds_not_null: bool,
 }
 
 struct PendingTypeChange {
@@ -45,7 +45,7 @@ pub struct TypeChangeViolation {
 
 impl TypeChangeValidator {
     /// Returns the validator, or `None` if no column's type is changing.
-    pub fn of(table: &TableInfo) -> Result<Option<Self>> {
+    pub fn for_table(table: &TableInfo) -> Result<Option<Self>> {
         let changing: Vec<&ColumnInfo> = table
             .columns
             .iter()
@@ -58,17 +58,19 @@ impl TypeChangeValidator {
             .iter()
             .map(|c| row_column(c))
             .collect::<Result<Vec<_>>>()?;
-        let columns: Vec<PendingTypeChange> =
-            changing.into_iter().filter_map(PendingTypeChange::of).collect();
-        let copies = table
+        let columns: Vec<PendingTypeChange> = changing
+            .into_iter()
+            .filter_map(PendingTypeChange::for_column)
+            .collect();
+        let has_shadow_columns = table
             .columns
             .iter()
             .any(|c| c.generated.stored && c.state != SchemaState::Public);
         Ok(Some(TypeChangeValidator {
-            nulls_alone: !copies && columns.iter().all(|column| !column.narrower),
+            only_adds_not_null: !has_shadow_columns && columns.iter().all(|column| !column.narrower),
             columns,
             decoder: RowDecoder::new(&stored, &handle_layout(table)?)?,
-            eval: strict(1),
+            eval: strict_context(1),
         }))
     }
 
@@ -77,7 +79,7 @@ impl TypeChangeValidator {
     pub(crate) fn check_written(&self, datums: &[Datum], old: Option<(&Handle, &Bytes)>) -> Result<()> {
         for (at, column) in self.columns.iter().enumerate() {
             let value = datums.get(column.offset).unwrap_or(&Datum::Null);
-            let Err(refusal) = column.check(value, &self.eval) else {
+            let Err(error) = column.check(value, &self.eval) else {
                 continue;
             };
             if let Some((handle, stored)) = old {
@@ -87,18 +89,18 @@ impl TypeChangeValidator {
                     continue;
                 }
             }
-            return Err(refusal.into());
+            return Err(error.into());
         }
         Ok(())
     }
 
-    /// Validates an existing row. `number` is the row's number for error messages, and `values` is a scratch
-    /// buffer.
+    /// Validates an existing row. `row_number` is the row's number for error messages, and `values` is a
+    /// scratch buffer.
     pub fn check_stored(
         &self,
         row: &Bytes,
         handle: HandleRef<'_>,
-        number: u64,
+        row_number: u64,
         values: &mut Vec<Datum>,
     ) -> Result<Option<TypeChangeViolation>> {
         values.clear();
@@ -108,7 +110,7 @@ impl TypeChangeValidator {
                 continue;
             }
             // Repeat the check with a separate context, so that the error message has the correct row number.
-            let Err(refusal) = column.check(value, &strict(number)) else {
+            let Err(error) = column.check(value, &strict_context(row_number)) else {
                 return Err(Error::Bug(format!(
                     "validating a value of column {} against its new type gave inconsistent results",
                     column.name
@@ -119,10 +121,10 @@ impl TypeChangeValidator {
                 text.extend_from_slice(b"NULL");
             }
             return Ok(Some(TypeChangeViolation {
-                error: match refusal.code {
+                error: match error.code {
                     // If the change only adds NOT NULL, report "Invalid use of NULL value".
-                    code::column_cannot_be_null if self.nulls_alone => Refusal::invalid_use_of_null(),
-                    _ => in_words_of_alter(refusal, &column.old, &column.new, &column.name, number),
+                    code::column_cannot_be_null if self.only_adds_not_null => Refusal::invalid_use_of_null(),
+                    _ => to_alter_error(error, &column.old, &column.new, &column.name, row_number),
                 },
                 column: column.name.clone(),
                 value: String::from_utf8_lossy(&text).into_owned(),
@@ -134,15 +136,15 @@ impl TypeChangeValidator {
 
 /// Returns whether a stored value exceeds its column's type, because it was written under a newer definition. A
 /// transaction on the old definition must not clip such a value.
-pub fn is_of_wider_type(stored: &Datum, column: &ColumnInfo) -> bool {
+pub fn exceeds_column_type(stored: &Datum, column: &ColumnInfo) -> bool {
     let ty = &column.field_type;
-    convert_for_column(stored.clone(), ty, ty, &column.name.original, &strict(1))
+    convert_for_column(stored.clone(), ty, ty, &column.name.original, &strict_context(1))
         .is_err_and(|error| [code::out_of_range, code::data_too_long].contains(&error.code))
 }
 
 /// Returns an evaluation context in which a value that does not fit is an error, regardless of the session's
 /// SQL mode.
-pub(crate) fn strict(row: u64) -> EvalContext {
+pub(crate) fn strict_context(row: u64) -> EvalContext {
     EvalContext::new(StatementFacts {
         writes: true,
         row_number: row.into(),
@@ -151,7 +153,7 @@ pub(crate) fn strict(row: u64) -> EvalContext {
 }
 
 impl PendingTypeChange {
-    fn of(column: &ColumnInfo) -> Option<Self> {
+    fn for_column(column: &ColumnInfo) -> Option<Self> {
         let (old, new) = (&column.field_type, column.changing_type.as_ref()?);
         Some(PendingTypeChange {
             offset: column.offset,
@@ -183,18 +185,18 @@ impl PendingTypeChange {
 
 /// Translates a conversion error to the one that MySQL reports for ALTER TABLE, which differs from the error
 /// for DML.
-pub(crate) fn in_words_of_alter(
-    refusal: Refusal,
+pub(crate) fn to_alter_error(
+    error: Refusal,
     old: &FieldType,
     new: &FieldType,
     column: &str,
     row: u64,
 ) -> Refusal {
     let same_text = is_varchar(old) && is_varchar(new) && old.charset().name == new.charset().name;
-    match refusal.code {
+    match error.code {
         code::column_cannot_be_null => Refusal::data_truncated(column, row),
         code::data_too_long if same_text => Refusal::data_truncated(column, row),
-        _ => refusal,
+        _ => error,
     }
 }
 

@@ -55,18 +55,18 @@ pub fn append_note_prefix(table: TableId, index: IndexId, index_key: &[u8], out:
 /// Decodes the key of a note, which records a concurrent write during a unique index build, into the index
 /// key and the row that wrote or removed it.
 pub fn split_note(note: &[u8], index: &IndexInfo) -> Result<(Vec<u8>, RowId)> {
-    let cut_short = || {
+    let truncated = || {
         Error::Damaged(
             "a record of a concurrent write to a unique index (under i/note/) has a truncated key".into(),
         )
     };
-    let rest = note.get(NOTE_PREFIX.len() + 16..).ok_or_else(cut_short)?;
+    let rest = note.get(NOTE_PREFIX.len() + 16..).ok_or_else(truncated)?;
     let mut index_key = Vec::with_capacity(rest.len());
     let used = ilmenite_codec::memcomparable::decode_bytes(rest, &mut index_key)?;
     let (table, handle) = match index.is_global() {
         true => (
             read_i64(&rest[used..]),
-            rest.get(used + 8..).ok_or_else(cut_short)?,
+            rest.get(used + 8..).ok_or_else(truncated)?,
         ),
         false => (decode_table_id(&index_key), &rest[used..]),
     };
@@ -74,7 +74,7 @@ pub fn split_note(note: &[u8], index: &IndexInfo) -> Result<(Vec<u8>, RowId)> {
         Some(id) if handle.len() == 8 => Handle::Int(id),
         _ => Handle::Common(Bytes::copy_from_slice(handle)),
     };
-    let table = table.ok_or_else(cut_short)?;
+    let table = table.ok_or_else(truncated)?;
     Ok((index_key, RowId { table, handle }))
 }
 

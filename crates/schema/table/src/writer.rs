@@ -24,7 +24,7 @@ use jiff::tz::TimeZone;
 use parking_lot::Mutex;
 
 use crate::change::{OldRow, Row, RowChange, RowOutcome, WriteOptions};
-use crate::duplicate::precedence;
+use crate::duplicate::unique_check_order;
 use crate::encoding::{IndexCodec, TableCodec};
 use crate::error::{Error, Result};
 use crate::generated_columns::{RowExpressions, RowExtender};
@@ -54,29 +54,29 @@ pub struct TableWriter {
     derived: Option<RowExpressions>,
     row_defaults: RowDefaults,
     /// The evaluator for indexed generated columns that rows do not store.
-    extension: RowExtender,
+    extender: RowExtender,
     indexes: Vec<IndexWriter>,
     has_terms: bool,
     row_size: RowSizeEstimate,
     /// The foreign keys in which the table is the child or the parent, including self-references.
-    ties: Vec<ForeignKeyLink>,
+    foreign_keys: Vec<ForeignKeyLink>,
     /// Whether handles are allocated row ids, so that two rows cannot collide on them.
     generated_handle: bool,
     /// Whether a backfill of an index, a column or a new partition layout may be running. A backfill reads a
     /// snapshot and ingests its data at a timestamp older than concurrent writes.
-    building: bool,
+    may_have_backfill: bool,
     /// The validator for columns whose type is being changed.
-    new_types: Option<TypeChangeValidator>,
+    type_change_validator: Option<TypeChangeValidator>,
     /// The double-write mode during repartitioning: `Some(false)` only deletes from the new layout, and
     /// `Some(true)` also writes to it. `None` if no repartitioning is in progress.
-    copies: Option<bool>,
+    double_write_inserts: Option<bool>,
     /// The partitioner of the new layout during repartitioning.
     next_partitioner: Option<Arc<Partitioner>>,
     copiers: Mutex<Vec<RepartitionCopier>>,
     /// The partitioner and the partition that rows must satisfy while the table is being exchanged.
     exchange_rule: Option<(Arc<Partitioner>, TableId)>,
     /// The column in which written rows must get a number, if they have none.
-    numbers: Option<NumberColumn>,
+    number_column: Option<NumberColumn>,
     /// A pool of encoder sets. Each concurrent batch needs its own set, because encoders contain buffers.
     encoders: Mutex<Vec<Encoders>>,
 }
@@ -92,10 +92,10 @@ struct IndexWriter {
     writes: bool,
     /// Whether this is a non-public unique index. Such an index may be incomplete, so a row must not change
     /// entries that point to other rows.
-    own_only: bool,
+    is_pending_unique: bool,
     /// Whether this is a unique index that is being built. Each key written or removed is then also recorded
     /// under `i/note/`, so that the build can recheck the key after its backfill.
-    noted: bool,
+    writes_notes: bool,
 }
 
 impl TableWriter {
@@ -103,7 +103,7 @@ impl TableWriter {
         let codec = TableCodec::new(&table)?;
         let mut indexes = Vec::new();
         let mut maintained: Vec<_> = table.maintained_indexes().filter(|i| i.state.deletes()).collect();
-        maintained.sort_by_key(|index| precedence(&table, index));
+        maintained.sort_by_key(|index| unique_check_order(&table, index));
         for index in maintained {
             indexes.push(IndexWriter {
                 id: index.id,
@@ -112,13 +112,13 @@ impl TableWriter {
                 global: index.is_global(),
                 multi_valued: index.multi_valued || !index.has_column_keys(),
                 writes: index.state.writes(),
-                own_only: index.unique && index.state != SchemaState::Public,
-                noted: index.unique && index.building_job.is_some() && index.state.writes(),
+                is_pending_unique: index.unique && index.state != SchemaState::Public,
+                writes_notes: index.unique && index.building_job.is_some() && index.state.writes(),
             });
         }
-        let copies = table.repartition_target.as_ref().map(|new| new.state.writes());
+        let double_write_inserts = table.repartition_target.as_ref().map(|new| new.state.writes());
         let next = table.after_repartitioning();
-        let building = copies.is_some()
+        let may_have_backfill = double_write_inserts.is_some()
             || crate::rewrites_rows(&table)
             || table
                 .indexes
@@ -129,27 +129,32 @@ impl TableWriter {
         let generated_handle = !table.has_clustered_key();
         let ids: Vec<IndexId> = indexes.iter().map(|index| index.id).collect();
         Ok(TableWriter {
-            partitioner: Partitioner::of(&table)?,
+            partitioner: Partitioner::for_table(&table)?,
             exchange_rule: match &table.exchange_rule {
-                Some(rule) => Partitioner::of(&rule.applied_to(&table))?.zip(Some(rule.partition)),
+                Some(rule) => Partitioner::for_table(&rule.applied_to(&table))?.zip(Some(rule.partition)),
                 None => None,
             },
-            numbers: NumberColumn::of(&table)?.filter(|column| column.numbering.writers_allocate),
-            ties: ForeignKeyLink::all(&table)?,
-            new_types: TypeChangeValidator::of(&table)?,
-            derived: RowExpressions::new(RowRestorer::other_expressions(&table).as_ref().unwrap_or(&table))?,
-            row_defaults: RowDefaults::of(&table),
-            extension: RowExtender::for_indexes(&table, &ids)?,
+            number_column: NumberColumn::for_table(&table)?
+                .filter(|column| column.numbering.writers_allocate),
+            foreign_keys: ForeignKeyLink::all(&table)?,
+            type_change_validator: TypeChangeValidator::for_table(&table)?,
+            derived: RowExpressions::new(
+                RowRestorer::without_restored_expressions(&table)
+                    .as_ref()
+                    .unwrap_or(&table),
+            )?,
+            row_defaults: RowDefaults::for_table(&table),
+            extender: RowExtender::for_indexes(&table, &ids)?,
             has_terms,
             row_size: RowSizeEstimate::new(&table),
             table,
             codec,
             indexes,
             generated_handle,
-            building,
-            copies,
+            may_have_backfill,
+            double_write_inserts,
             next_partitioner: match &next {
-                Some(next) => Partitioner::of(next)?,
+                Some(next) => Partitioner::for_table(next)?,
                 None => None,
             },
             copiers: Mutex::default(),
@@ -170,7 +175,7 @@ impl TableWriter {
     /// Returns the total number of entries that each row takes in an encoded batch: those for its record and
     /// indexes, followed by one lookup per foreign key.
     fn stride(&self) -> usize {
-        self.own_entries() + self.ties.len()
+        self.own_entries() + self.foreign_keys.len()
     }
 
     /// Appends the values of the non-public columns to those of the public columns. Each gets the default
@@ -319,8 +324,8 @@ impl TableWriter {
     ) -> Result<()> {
         let (numbered_rows, mut numbered_changes);
         let mut changes = changes;
-        if let Some(numbers) = &self.numbers {
-            numbered_rows = Box::pin(numbers.number_changes(options.catalog, changes)).await?;
+        if let Some(number_column) = &self.number_column {
+            numbered_rows = Box::pin(number_column.number_changes(options.catalog, changes)).await?;
             numbered_changes = changes.to_vec();
             for (change, datums) in numbered_changes.iter_mut().zip(&numbered_rows) {
                 if let (Some(new), Some(datums)) = (&mut change.new, datums) {

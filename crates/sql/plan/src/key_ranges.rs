@@ -605,7 +605,7 @@ fn key_columns(table: &TableInfo, index: &IndexInfo) -> Result<Vec<KeyColumn>> {
                     None => None,
                 },
                 descending: part.descending,
-                elements: ArrayElementConverter::of(table, &table.columns[part.offset])?,
+                elements: ArrayElementConverter::for_column(table, &table.columns[part.offset])?,
                 ty,
             })
         })

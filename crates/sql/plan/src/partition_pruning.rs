@@ -64,7 +64,7 @@ impl PartitionedScan {
                 .iter()
                 .map(|column| column.field_type.clone())
                 .collect(),
-            keys: match partitioner.has_keys_of_columns() {
+            keys: match partitioner.has_column_keys() {
                 true => Some(KeyBuilder::for_columns(table, columns)?),
                 false => None,
             },
@@ -158,7 +158,7 @@ impl PartitionedScan {
                 true => Datum::UInt(handle as u64),
                 false => Datum::Int(handle),
             };
-            let place = self.partitioner.place(&row, None)?;
+            let place = self.partitioner.locate(&row, None)?;
             if let Some(place) = place.filter(|place| self.is_named(*place)) {
                 spread.push(moved(range, self.partitioner.ids()[place]));
             }
@@ -224,7 +224,7 @@ impl PartitionedScan {
         let mut places = Vec::with_capacity(rows.len());
         for row in rows {
             // A value that maps to no partition cannot match any row.
-            places.extend(self.partitioner.place(&row, Some(&ctx.time_zone))?);
+            places.extend(self.partitioner.locate(&row, Some(&ctx.time_zone))?);
         }
         Ok(Some(places))
     }

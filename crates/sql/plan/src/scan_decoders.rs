@@ -63,7 +63,9 @@ impl EntryReader {
         let Some(read) = &self.partitions else {
             return Ok(true);
         };
-        let place = read.partitioner.place_of(self.decoder.decode_table(key, value)?);
+        let place = read
+            .partitioner
+            .position_of(self.decoder.decode_table(key, value)?);
         let is_named = |place| read.named.as_ref().is_none_or(|named| named.contains(&place));
         Ok(place.is_some_and(is_named))
     }
@@ -150,7 +152,7 @@ impl ScanDecoders {
                     .filter(|(id, _)| info.has_column_keys() && layout.covers(*id))
                     .unzip();
                 let decoder = IndexDecoder::new(&layout, &ids)?;
-                let partitioner = Partitioner::of(table)?.filter(|_| info.is_global());
+                let partitioner = Partitioner::for_table(table)?.filter(|_| info.is_global());
                 let partitions = partitioner.map(|partitioner| GlobalIndexPartitionFilter {
                     partitioner,
                     named: named.clone(),

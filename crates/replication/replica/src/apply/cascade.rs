@@ -34,7 +34,7 @@ pub(super) fn cascade<'a>(
         let info = parent.info();
         let mut actions = Vec::new();
         for referral in &info.foreign_keys.referred_by {
-            actions.push(match ChildAction::of(info, referral, old, new) {
+            actions.push(match ChildAction::for_parent_change(info, referral, old, new) {
                 Some(action) => Some((action, writer.tables.child(referral.child.table).await?)),
                 None => None,
             });

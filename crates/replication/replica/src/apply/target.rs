@@ -121,7 +121,7 @@ impl TargetTable {
             indexes,
             auto_increment: table.public_columns().position(is_auto),
             private_row_id: None,
-            partitioner: Partitioner::of(table)?,
+            partitioner: Partitioner::for_table(table)?,
             decoder: RowDecoder::new(&columns, &handle_layout(table)?)?,
             derives: table.columns.iter().any(is_derived),
         })
@@ -166,7 +166,7 @@ impl TargetTable {
     /// Returns the id under which a row is stored, or `None` if it fits no partition.
     pub(super) fn partition_of(&self, datums: &[Datum]) -> Result<Option<TableId>> {
         Ok(match &self.partitioner {
-            Some(partitioner) => partitioner.place(datums, None)?.map(|at| partitioner.ids()[at]),
+            Some(partitioner) => partitioner.locate(datums, None)?.map(|at| partitioner.ids()[at]),
             None => Some(self.info().id),
         })
     }
@@ -176,7 +176,7 @@ impl TargetTable {
     pub(super) fn row_of(&self, index: &TargetIndex, key: &[u8], value: &[u8]) -> Result<Option<RowId>> {
         let row = index.codec.row_of(key, value)?;
         let partitioner = self.partitioner.as_deref();
-        let is_dropped = partitioner.is_some_and(|partitioner| partitioner.place_of(row.table).is_none());
+        let is_dropped = partitioner.is_some_and(|partitioner| partitioner.position_of(row.table).is_none());
         Ok((!is_dropped).then_some(row))
     }
 

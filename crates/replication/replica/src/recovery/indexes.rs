@@ -81,7 +81,7 @@ async fn build_page(
     for (record_key, row) in rows.iter() {
         let handle = decode_record_handle(record_key)?;
         let row = extender.extend(row, handle, &mut extended)?;
-        if extender.has(0) {
+        if extender.index_includes_row(0) {
             let mut entries = encoder.entries(row, handle)?;
             while entries.next(&mut key, &mut value)?.is_some() {
                 txn.put(key.clone(), value.clone(), Check::None)?;

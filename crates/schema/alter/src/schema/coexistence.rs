@@ -171,7 +171,7 @@ fn can_follow(after: &TableInfo, old: &ColumnInfo, new: &ColumnInfo) -> Result<b
         }
         Some(text) => {
             let default = Datum::parse_default(text, &new.field_type, DateFlags::ANY).ok();
-            let pair = BackConversion::of(after, old)?.zip(default);
+            let pair = BackConversion::for_column(after, old)?.zip(default);
             pair.is_some_and(|(conversion, default)| conversion.convert(&default).is_some())
         }
     })

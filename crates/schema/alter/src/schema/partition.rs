@@ -44,7 +44,7 @@ pub(super) fn name_key_columns(table: &mut TableInfo) -> Result<()> {
 /// Rejects an action that would drop or rename a partitioning column, or change its type so that rows could
 /// move to other partitions.
 pub(super) fn check_action(table: &TableInfo, action: &AlterAction) -> Result<()> {
-    let Some(partitioner) = Partitioner::of(table)? else {
+    let Some(partitioner) = Partitioner::for_table(table)? else {
         return Ok(());
     };
     let decides = |name: &Name| {
@@ -91,7 +91,7 @@ pub(super) fn check_action(table: &TableInfo, action: &AlterAction) -> Result<()
 /// Rejects a change if a partitioning column is in `differing`, the set of columns whose values may evaluate
 /// differently afterwards.
 pub(super) fn check_rows_stay(table: &TableInfo, differing: &BTreeSet<String>) -> Result<()> {
-    let partitioner = Partitioner::of(table)?;
+    let partitioner = Partitioner::for_table(table)?;
     let deciding = partitioner.iter().flat_map(|of| of.columns());
     let mut names = deciding.map(|at| &table.columns[*at].name);
     match names.find(|name| differing.contains(&name.lower)) {

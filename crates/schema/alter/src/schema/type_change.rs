@@ -16,7 +16,7 @@ use ilmenite_catalog::{
     CheckInfo, Checks, ColumnId, ColumnInfo, GeneratedColumnInfo, GoSetMember, IndexColumn, IndexInfo,
     SchemaState, TableInfo,
 };
-use ilmenite_table::AS_IT_WAS;
+use ilmenite_table::OLD_VERSION_QUALIFIER;
 use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
 use super::coexistence::begin_new_members;
@@ -185,7 +185,10 @@ fn add_copy(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zone: &str) 
 
 /// Returns the SQL expression that yields the column's current value for a shadow column of type `ty`.
 pub(super) fn converted(column: &ColumnInfo, ty: &FieldType, zone: &str) -> String {
-    let mut name = format!("`{AS_IT_WAS}`.`{}`", column.name.original.replace('`', "``"));
+    let mut name = format!(
+        "`{OLD_VERSION_QUALIFIER}`.`{}`",
+        column.name.original.replace('`', "``")
+    );
     let is_instant = |ty: &FieldType| ty.tp == TypeCode::Timestamp;
     if is_instant(ty) && !column.field_type.is_time() {
         name = format!("CAST({name} AS DATETIME({}))", ty.decimal.clamp(0, 6));

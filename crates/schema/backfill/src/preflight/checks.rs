@@ -44,20 +44,20 @@ pub(super) struct PartitioningValues {
 
 impl PartitioningValues {
     pub(super) fn new(table: &TableInfo) -> Result<Self> {
-        let partitioner = Partitioner::of(table)?;
+        let partitioner = Partitioner::for_table(table)?;
         let offsets = partitioner.iter().flat_map(|of| of.columns());
         let names: Vec<&str> = offsets.map(|at| &*table.columns[*at].name.original).collect();
         Ok(PartitioningValues {
             table: table.clone(),
             names: names.join(", "),
-            partitioner: StoredRowPartitioner::of(table)?,
+            partitioner: StoredRowPartitioner::for_table(table)?,
         })
     }
 
     /// Returns the names of the columns and the row's values, or `None` if they cannot be evaluated.
     pub(super) fn describe(&mut self, row: &Bytes, handle: HandleRef<'_>) -> Option<(String, String)> {
         let partitioner = self.partitioner.as_mut()?;
-        partitioner.place(row, handle).ok()?;
+        partitioner.locate(row, handle).ok()?;
         Some((self.names.clone(), partitioner.last_values(&self.table)))
     }
 }
@@ -70,7 +70,7 @@ pub(super) struct PlacementStage {
 impl PlacementStage {
     pub(super) fn new(table: &TableInfo) -> Result<Self> {
         Ok(PlacementStage {
-            partitioner: StoredRowPartitioner::of(table)?.ok_or_else(Error::not_partitioned)?,
+            partitioner: StoredRowPartitioner::for_table(table)?.ok_or_else(Error::not_partitioned)?,
             values: PartitioningValues::new(table)?,
         })
     }
@@ -82,7 +82,7 @@ impl RowStage for PlacementStage {
         for at in 0..batch.rows.len() {
             ilmenite_base::background::yield_periodically(at);
             let (handle, row) = (batch.rows.handle(at)?, batch.rows.row(at));
-            let error = match self.partitioner.place(&row, handle) {
+            let error = match self.partitioner.locate(&row, handle) {
                 Ok(partition) if partition == Some(batch.table_id(at)) => continue,
                 Ok(_) => Error::exchange_of_misfit().into(),
                 Err(error) => error,
@@ -127,7 +127,7 @@ pub(super) struct ParentLookupStage<'a> {
 
 impl<'a> ParentLookupStage<'a> {
     pub(super) fn new(lookup: &'a ParentLookup, store: &'a StoreRef, snapshot: Timestamp) -> Result<Self> {
-        let finder = OrphanRowFinder::of(&lookup.child, true)?;
+        let finder = OrphanRowFinder::for_table(&lookup.child, true)?;
         Ok(ParentLookupStage {
             finder: finder.ok_or_else(|| DdlError::bug("a new foreign key is missing from its table"))?,
             violation: &lookup.violation,

@@ -186,7 +186,7 @@ impl KeyStage {
         };
         let (handle, row) = (decode_record_handle(batch.rows.key(at))?, batch.rows.row(at));
         let row = self.extender.extend_shared(&row, handle, extended)?;
-        if !self.extender.has(0) {
+        if !self.extender.index_includes_row(0) {
             return Ok(());
         }
         if self.index_name.is_some() {

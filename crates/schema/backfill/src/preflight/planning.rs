@@ -120,7 +120,7 @@ impl Planner<'_> {
         if !value_checks(table)?.is_empty() {
             self.stages.push(Stage::Values(without_partitions(table)));
         }
-        if !RowExtender::of_new_columns(table)?.is_empty() {
+        if !RowExtender::for_new_columns(table)?.is_empty() {
             self.transform(RowStep::between(
                 table,
                 table,

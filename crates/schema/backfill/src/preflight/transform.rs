@@ -96,11 +96,11 @@ impl TransformStage {
     pub(super) fn new(step: &RowStep) -> Result<Self> {
         let transformer = match &step.transform {
             Transform::Number(table) => {
-                let column = NumberColumn::of(table)?
+                let column = NumberColumn::for_table(table)?
                     .ok_or_else(|| DdlError::bug("the table has no column to number"))?;
                 Transformer::Number(Box::new((column, RowWriter::new())))
             }
-            Transform::Rewrite(table) => Transformer::Rewrite(RowExtender::of_new_columns(table)?),
+            Transform::Rewrite(table) => Transformer::Rewrite(RowExtender::for_new_columns(table)?),
             Transform::Rekey { from, to } => {
                 let columns = to.columns.iter().map(row_column).collect::<Result<Vec<_>, _>>()?;
                 let decoder = RowDecoder::new(&columns, &handle_layout(from)?)?;
@@ -112,7 +112,7 @@ impl TransformStage {
                 let mut table = table.clone();
                 table.indexes.retain(|index| index.vector.is_none());
                 table.retained_indexes.clear();
-                let (copier, target) = RepartitionCopier::of(&table)?
+                let (copier, target) = RepartitionCopier::for_repartitioning(&table)?
                     .zip(table.after_repartitioning())
                     .ok_or_else(|| DdlError::bug("a repartitioning has no target layout"))?;
                 Transformer::Repartition(Box::new((copier.only_rows(), PartitioningValues::new(&target)?)))
@@ -162,7 +162,7 @@ impl TransformStage {
             Transformer::Repartition(state) => {
                 return match state.0.copy(from, row, handle, out)? {
                     true => Ok(()),
-                    false => Err(state.0.no_place(row, handle)),
+                    false => Err(state.0.no_partition_error(row, handle)),
                 };
             }
         };

@@ -69,7 +69,7 @@ impl<'a> RowCopyState<'a> {
         if copied.map_err(DdlError::from)? {
             return Ok(());
         }
-        let error = self.copier.no_place(row, handle).into();
+        let error = self.copier.no_partition_error(row, handle).into();
         // An imported row is not in the table, and an exchanged row may have another layout.
         let is_repartitioned =
             self.table.repartition_target.is_some() && self.table.target_layout().is_none();

@@ -24,7 +24,7 @@ impl ExchangeCheck {
         };
         let table = rule.applied_to(table);
         Ok(
-            StoredRowPartitioner::of(&table)?.map(|partitioner| ExchangeCheck {
+            StoredRowPartitioner::for_table(&table)?.map(|partitioner| ExchangeCheck {
                 table,
                 partitioner,
                 partition: rule.partition,
@@ -38,7 +38,7 @@ impl RowCheck for ExchangeCheck {
     async fn check(&mut self, rows: &StoredRowBatch, _first: u64) -> Result<Option<Violation>, TaskError> {
         for at in 0..rows.len() {
             ilmenite_base::background::yield_periodically(at);
-            let found = self.partitioner.place(&rows.row(at), rows.handle(at)?);
+            let found = self.partitioner.locate(&rows.row(at), rows.handle(at)?);
             if found.map_err(DdlError::from)? != Some(self.partition) {
                 let mut partitions = self.table.partition.iter().flat_map(|of| &of.definitions);
                 let partition = partitions.find(|one| one.id == self.partition);

@@ -16,7 +16,7 @@ pub(super) struct IndexPartsCheck {
 impl IndexPartsCheck {
     /// Returns `None` if the new indexes contain only stored columns.
     pub(super) fn new(table: &TableInfo) -> Result<Option<Self>> {
-        let (extension, buffer) = (RowExtender::of_new_index_parts(table)?, Vec::new());
+        let (extension, buffer) = (RowExtender::for_new_index_parts(table)?, Vec::new());
         Ok((!extension.is_empty()).then_some(IndexPartsCheck { extension, buffer }))
     }
 }
@@ -26,7 +26,7 @@ impl RowCheck for IndexPartsCheck {
     async fn check(&mut self, rows: &StoredRowBatch, first: u64) -> Result<Option<Violation>, TaskError> {
         for at in 0..rows.len() {
             ilmenite_base::background::yield_periodically(at);
-            self.extension.at_row(first + at as u64);
+            self.extension.set_row_number(first + at as u64);
             if let Err(error) =
                 self.extension
                     .extend_shared(&rows.row(at), rows.handle(at)?, &mut self.buffer)

@@ -12,7 +12,7 @@ impl RowCheck for CheckConstraintValidator {
     async fn check(&mut self, rows: &StoredRowBatch, _first: u64) -> Result<Option<Violation>, TaskError> {
         for at in 0..rows.len() {
             ilmenite_base::background::yield_periodically(at);
-            let broken = match self.broken_by(&rows.row(at), rows.handle(at)?) {
+            let broken = match self.find_violation(&rows.row(at), rows.handle(at)?) {
                 Ok(broken) => broken,
                 Err(error) => return Violation::of_expression(at, error, None).map(Some),
             };

@@ -24,7 +24,7 @@ pub(super) struct RowRewriter {
 impl RowRewriter {
     /// Returns `None` if the rows need no new columns.
     pub(super) fn new(meta: &BuildMeta) -> Result<Option<Self>> {
-        let extension = RowExtender::of_new_columns(&meta.table)?;
+        let extension = RowExtender::for_new_columns(&meta.table)?;
         Ok(
             (!extension.is_empty() && !meta.only_foreign_keys).then(|| RowRewriter {
                 extension,
@@ -59,7 +59,7 @@ impl RowCheck for RowRewriter {
         self.written.clear();
         for at in 0..rows.len() {
             ilmenite_base::background::yield_periodically(at);
-            self.extension.at_row(first + at as u64);
+            self.extension.set_row_number(first + at as u64);
             let row = rows.row(at);
             match self
                 .extension

@@ -234,13 +234,13 @@ impl SampledEntries {
 
 impl TableSample {
     pub(crate) fn new(table: &TableInfo, indexes: &[&IndexInfo]) -> Result<Self> {
-        TableSample::with(table, indexes, RepartitionCopier::of(table)?)
+        TableSample::with(table, indexes, RepartitionCopier::for_repartitioning(table)?)
     }
 
     /// Creates an empty sample that collects whole rows with all their index entries, as an import writes
     /// them.
     pub(crate) fn filling(table: &TableInfo) -> Result<Self> {
-        TableSample::with(table, &[], Some(RepartitionCopier::filling(table)?))
+        TableSample::with(table, &[], Some(RepartitionCopier::for_bulk_load(table)?))
     }
 
     fn with(table: &TableInfo, indexes: &[&IndexInfo], copier: Option<RepartitionCopier>) -> Result<Self> {
@@ -275,7 +275,7 @@ impl TableSample {
                 encoder.set_table(decode_table_id(record).unwrap_or_default());
                 let handle = decode_record_handle(record)?;
                 let row = self.extension.extend(row, handle, &mut extended)?;
-                if !self.extension.has(at) {
+                if !self.extension.index_includes_row(at) {
                     continue;
                 }
                 let mut entries = encoder.entries(row, handle)?;

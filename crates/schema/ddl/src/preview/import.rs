@@ -156,7 +156,7 @@ async fn conflicts(
 /// Truncates `rows` to the row and byte limits of a table sample. Index entries count toward the byte limit,
 /// so a table with more indexes gets fewer rows.
 fn sample_of(table: &TableInfo, rows: &KvBatch) -> Result<KvBatch> {
-    let mut copier = RepartitionCopier::filling(table)?;
+    let mut copier = RepartitionCopier::for_bulk_load(table)?;
     let (mut sample, mut pairs, mut bytes) = (KvBatch::new(), KvBatch::new(), 0_usize);
     for (key, row) in rows.iter().take(SAMPLE_ROWS as usize) {
         sample.push(key, row);
@@ -207,14 +207,14 @@ fn unique_keys(
     let is_of_primary = |offset: usize| table.columns[offset].field_type.flags.has(FieldFlags::PRI_KEY);
     let handles_are_settled =
         table.has_clustered_key() && !(0..table.columns.len()).any(|at| is_of_primary(at) && is_open(at));
-    let mut copier = RepartitionCopier::filling(table)?.only_unique();
+    let mut copier = RepartitionCopier::for_bulk_load(table)?.only_unique();
     let (mut keys, mut without_place, mut pairs) = (Vec::new(), None, KvBatch::new());
     for (at, (record, row)) in rows.iter().enumerate() {
         let handle = decode_record_handle(record)?;
         pairs.clear();
         let has_place = copier.copy(table.id, row, handle, &mut pairs)?;
         if !has_place && !are_numbered && without_place.is_none() {
-            without_place = Some(DdlError::from(copier.no_place(row, handle)));
+            without_place = Some(DdlError::from(copier.no_partition_error(row, handle)));
         }
         for (key, value) in pairs.iter() {
             let index = match decode_table_key(key)? {

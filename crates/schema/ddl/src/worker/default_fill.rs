@@ -20,7 +20,7 @@ impl Worker {
         let mut fill = DefaultFill::new(&self.catalog, &table, job.real_start_ts, &job.time_zone)
             .map_err(DdlError::from)?;
         loop {
-            match fill.pass(lock_wait, &is_interrupted).await {
+            match fill.run_pass(lock_wait, &is_interrupted).await {
                 _ if is_interrupted() => return Err(StepError::Interrupted),
                 Ok(true) => return Ok(()),
                 Ok(false) => {}

@@ -13,7 +13,7 @@ use ilmenite_base::{ErrorClass, RetryPolicy};
 use ilmenite_catalog::{IndexId, IndexInfo, TableId, TableRef};
 use ilmenite_codec::key::{decode_record_handle, decode_table_id, record_range};
 use ilmenite_store::{Check, KeyRange, KvBatch, Transaction, TxnMode};
-use ilmenite_table::{IndexCodec, RowExtender, SizedKeyRange, cut_range};
+use ilmenite_table::{IndexCodec, RowExtender, SizedKeyRange, split_range};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -68,8 +68,8 @@ impl Worker {
             let (start, end) = record_range(*id);
             let whole = KeyRange::new(start, end);
             let regions = self.store.regions(&whole).await?;
-            let pieces: Vec<SizedKeyRange> = regions.into_iter().map(SizedKeyRange::of).collect();
-            ranges.extend(cut_range(&whole, &pieces, WORKERS as u32));
+            let pieces: Vec<SizedKeyRange> = regions.into_iter().map(SizedKeyRange::from_region).collect();
+            ranges.extend(split_range(&whole, &pieces, WORKERS as u32));
         }
         let clearing = GlobalIndexCleanup {
             table,
@@ -118,7 +118,7 @@ impl Worker {
                     let handle = decode_record_handle(record)?;
                     let row = extension.extend(row, handle, &mut extended)?;
                     for (at, encoder) in encoders.iter_mut().enumerate() {
-                        if !extension.has(at) {
+                        if !extension.index_includes_row(at) {
                             continue;
                         }
                         let mut of_row = encoder.entries(row, handle)?;

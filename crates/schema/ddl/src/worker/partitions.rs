@@ -8,7 +8,7 @@ use ilmenite_catalog::{
     IndexInfo, LockMode, Meta, Name, RepartitionTarget, SchemaState, TableInfo, pending_deletion,
 };
 use ilmenite_store::KeyRange;
-use ilmenite_table::{greatest_auto_id, ranges_only_in};
+use ilmenite_table::{max_auto_id, ranges_only_in};
 
 use super::step::Step;
 use crate::job::{JobPlan, JobStage, JobState, JobStore};
@@ -89,7 +89,7 @@ impl Step<'_> {
         let (store, now) = (self.txn.store(), self.txn.start_ts());
         let mut greatest = 0;
         for table in [&table, &other] {
-            greatest = greatest.max(greatest_auto_id(store, table, now).await?);
+            greatest = greatest.max(max_auto_id(store, table, now).await?);
         }
         // Also consider the table's AUTO_INCREMENT counter. It can exceed the largest existing value, because
         // rows with larger values may have been deleted or exchanged earlier.

@@ -13,7 +13,7 @@ use ilmenite_catalog::{
 };
 use ilmenite_codec::Handle;
 use ilmenite_store::Transaction;
-use ilmenite_table::{greatest_auto_id, row_handles};
+use ilmenite_table::{max_auto_id, row_handles};
 use ilmenite_types::FieldFlags;
 
 use super::locks::StepLocks;
@@ -396,7 +396,7 @@ impl StepCatalog {
         table: &TableInfo,
         given_out: Option<u64>,
     ) -> Result<()> {
-        let greatest = greatest_auto_id(txn.store(), table, txn.start_ts()).await?;
+        let greatest = max_auto_id(txn.store(), table, txn.start_ts()).await?;
         let mut meta = Meta::new(txn);
         let last = meta.auto_id(schema.id, table.id).await?;
         let wanted = greatest.max(given_out.unwrap_or(last));

@@ -16,7 +16,7 @@ use crate::encoding::IndexCodec;
 use crate::error::{Error, Result};
 use crate::generated_columns::RowExtender;
 use crate::partition::Partitioner;
-use crate::ranges::{SizedKeyRange, cut_range};
+use crate::ranges::{SizedKeyRange, split_range};
 
 /// One digest per index, in the order requested.
 type Digests = Vec<EntryDigest>;
@@ -31,7 +31,7 @@ struct DigestWorkQueue {
     /// The ranges that remain to be scanned. Each is tagged with its index's position in `ids`, or with
     /// `None` for a range of rows.
     ranges: Mutex<VecDeque<(Option<usize>, KeyRange)>>,
-    checking: Arc<TableCheckContext>,
+    context: Arc<TableCheckContext>,
 }
 
 /// Returns two digests per index: one of the entries that the rows require, and one of the entries that the
@@ -41,16 +41,16 @@ pub(super) async fn compare(
     table: &TableInfo,
     ids: Vec<IndexId>,
     ts: Timestamp,
-    checking: &Arc<TableCheckContext>,
+    context: &Arc<TableCheckContext>,
 ) -> Result<(Digests, Digests)> {
-    let mut due = vec![EntryDigest::default(); ids.len()];
-    let mut there = due.clone();
+    let mut expected = vec![EntryDigest::default(); ids.len()];
+    let mut actual = expected.clone();
     if ids.is_empty() {
-        return Ok((due, there));
+        return Ok((expected, actual));
     }
     let mut sides: Vec<_> = table.physical_ids().map(|id| (None, record_range(id))).collect();
     for (at, &id) in ids.iter().enumerate() {
-        let tables = table.ids_of_index(index_of(table, id)?).into_iter();
+        let tables = table.ids_of_index(find_index(table, id)?).into_iter();
         sides.extend(tables.map(|table| (Some(at), index_range(table, id))));
     }
     let mut ranges = VecDeque::new();
@@ -60,23 +60,23 @@ pub(super) async fn compare(
             .regions(&whole)
             .await?
             .into_iter()
-            .map(SizedKeyRange::of)
+            .map(SizedKeyRange::from_region)
             .collect();
         ranges.extend(
-            cut_range(&whole, &pieces, checking.workers as u32)
+            split_range(&whole, &pieces, context.workers as u32)
                 .into_iter()
                 .map(|range| (side, range)),
         );
     }
-    let workers = checking.workers.min(ranges.len());
+    let workers = context.workers.min(ranges.len());
     let work = Arc::new(DigestWorkQueue {
         store: store.clone(),
         table: table.clone(),
-        partitioner: Partitioner::of(table)?,
+        partitioner: Partitioner::for_table(table)?,
         ids,
         ts,
         ranges: Mutex::new(ranges),
-        checking: checking.clone(),
+        context: context.clone(),
     });
     // Dropping the `JoinSet` aborts the workers, so they never outlive this future.
     let mut tasks = JoinSet::new();
@@ -89,13 +89,13 @@ pub(super) async fn compare(
             done.map_err(|e| Error::Bug(format!("a task that computes index digests failed: {e}")))??;
         let merge =
             |into: &mut Digests, from: Digests| into.iter_mut().zip(&from).for_each(|(d, o)| d.merge(o));
-        merge(&mut due, rows);
-        merge(&mut there, entries);
+        merge(&mut expected, rows);
+        merge(&mut actual, entries);
     }
-    Ok((due, there))
+    Ok((expected, actual))
 }
 
-fn index_of(table: &TableInfo, id: IndexId) -> Result<&IndexInfo> {
+fn find_index(table: &TableInfo, id: IndexId) -> Result<&IndexInfo> {
     table
         .index_by_id(id)
         .ok_or_else(|| Error::Bug("the index to check is missing from the table definition".into()))
@@ -103,17 +103,17 @@ fn index_of(table: &TableInfo, id: IndexId) -> Result<&IndexInfo> {
 
 impl DigestWorkQueue {
     async fn run(&self) -> Result<(Digests, Digests)> {
-        let mut due = vec![EntryDigest::default(); self.ids.len()];
-        let mut there = due.clone();
+        let mut expected = vec![EntryDigest::default(); self.ids.len()];
+        let mut actual = expected.clone();
         let (mut codecs, mut encoders) = (Vec::new(), Vec::new());
         for &id in &self.ids {
-            let index = index_of(&self.table, id)?;
+            let index = find_index(&self.table, id)?;
             let codec = IndexCodec::new(&self.table, index)?;
             encoders.push(codec.encoder()?);
             codecs.push(Some(codec).filter(|_| index.is_global()));
         }
-        let mut extension = RowExtender::for_indexes(&self.table, &self.ids)?;
-        let on_batch = |batch: &KvBatch| self.checking.seen(batch);
+        let mut extender = RowExtender::for_indexes(&self.table, &self.ids)?;
+        let on_batch = |batch: &KvBatch| self.context.record_batch(batch);
         while let Some((side, range)) = self.next() {
             let table = decode_table_id(&range.start).unwrap_or(self.table.id);
             let part = RangeDigest {
@@ -121,28 +121,30 @@ impl DigestWorkQueue {
                 range,
                 ts: self.ts,
                 options: crate::scan::stored(),
-                limiter: Some(&self.checking.limiter),
+                limiter: Some(&self.context.limiter),
             };
             match side {
                 Some(at) => {
                     // Ignore global index entries of dropped partitions, which are pending deletion.
-                    let is_there = |key: &[u8], value: &[u8]| match (&codecs[at], &self.partitioner) {
-                        (Some(codec), Some(of)) => Ok(of.place_of(codec.row_of(key, value)?.table).is_some()),
+                    let is_live_entry = |key: &[u8], value: &[u8]| match (&codecs[at], &self.partitioner) {
+                        (Some(codec), Some(partitioner)) => {
+                            Ok(partitioner.position_of(codec.row_of(key, value)?.table).is_some())
+                        }
                         _ => Ok(true),
                     };
-                    there[at].merge(&part.of_entries(is_there, on_batch).await?);
+                    actual[at].merge(&part.digest_entries(is_live_entry, on_batch).await?);
                 }
                 None => {
                     encoders.iter_mut().for_each(|encoder| encoder.set_table(table));
                     // Read whole rows, so that this check is independent of the projection that builds use.
                     let digests = part
-                        .of_rows(None, &mut extension, &mut encoders, on_batch)
+                        .digest_expected_entries(None, &mut extender, &mut encoders, on_batch)
                         .await?;
-                    due.iter_mut().zip(&digests).for_each(|(d, o)| d.merge(o));
+                    expected.iter_mut().zip(&digests).for_each(|(d, o)| d.merge(o));
                 }
             }
         }
-        Ok((due, there))
+        Ok((expected, actual))
     }
 
     fn next(&self) -> Option<(Option<usize>, KeyRange)> {

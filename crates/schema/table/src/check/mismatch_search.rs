@@ -23,16 +23,16 @@ pub(super) struct MismatchSearch<'a> {
     table: &'a TableInfo,
     index: &'a IndexInfo,
     codec: IndexCodec,
-    extension: RowExtender,
+    extender: RowExtender,
     ts: Timestamp,
-    checking: &'a TableCheckContext,
-    found: Vec<IndexMismatch>,
+    context: &'a TableCheckContext,
+    mismatches: Vec<IndexMismatch>,
     /// The index keys already reported by the scan of the rows, which the scan of the index must not report
     /// again.
-    wrong: BTreeSet<Bytes>,
+    reported_keys: BTreeSet<Bytes>,
     /// Whether an index entry was found that is correct but encoded differently, as an older release may have
     /// written it. Such an entry explains differing digests without being a mismatch.
-    rephrased: bool,
+    found_equivalent_encoding: bool,
 }
 
 impl<'a> MismatchSearch<'a> {
@@ -41,43 +41,47 @@ impl<'a> MismatchSearch<'a> {
         table: &'a TableInfo,
         index: &'a IndexInfo,
         ts: Timestamp,
-        checking: &'a TableCheckContext,
+        context: &'a TableCheckContext,
     ) -> Result<Self> {
         Ok(MismatchSearch {
             store,
             table,
             index,
             codec: IndexCodec::new(table, index)?,
-            extension: RowExtender::for_indexes(table, &[index.id])?,
+            extender: RowExtender::for_indexes(table, &[index.id])?,
             ts,
-            checking,
-            found: Vec::new(),
-            wrong: BTreeSet::new(),
-            rephrased: false,
+            context,
+            mismatches: Vec::new(),
+            reported_keys: BTreeSet::new(),
+            found_equivalent_encoding: false,
         })
     }
 
-    /// Returns the mismatches between the index and its table. `due` and `there` are the differing digests of
-    /// the expected and the actual entries.
-    pub(super) async fn run(mut self, due: EntryDigest, there: EntryDigest) -> Result<Vec<IndexMismatch>> {
+    /// Returns the mismatches between the index and its table. `expected` and `actual` are the differing
+    /// digests of the expected and the actual entries.
+    pub(super) async fn run(
+        mut self,
+        expected: EntryDigest,
+        actual: EntryDigest,
+    ) -> Result<Vec<IndexMismatch>> {
         for id in self.table.physical_ids() {
             self.rows_have_entries(id).await?;
         }
         for id in self.table.ids_of_index(self.index) {
             self.entries_have_rows(id).await?;
         }
-        if self.found.is_empty() && !self.rephrased {
+        if self.mismatches.is_empty() && !self.found_equivalent_encoding {
             return Err(Error::Bug(format!(
-                "the digests of the table and of index '{}' differ (expected {due:?}, found {there:?}), \
+                "the digests of the table and of index '{}' differ (expected {expected:?}, found {actual:?}), \
                  but no mismatching row was found",
                 self.index.name
             )));
         }
-        Ok(self.found)
+        Ok(self.mismatches)
     }
 
     fn is_full(&self) -> bool {
-        self.found.len() >= self.checking.named
+        self.mismatches.len() >= self.context.max_differences
     }
 
     /// Reports rows whose index entry is missing or wrong. `table` is the id of the table or of one
@@ -86,42 +90,42 @@ impl<'a> MismatchSearch<'a> {
         let (start, end) = record_range(table);
         let mut encoder = self.codec.encoder()?;
         encoder.set_table(table);
-        let mut extension = self.extension.clone();
+        let mut extender = self.extender.clone();
         let mut scan = self
             .store
             .scan(KeyRange::new(start, end), self.ts, crate::scan::stored())?;
         let mut batch = KvBatch::new();
         let (mut key, mut value, mut extended) = (Vec::new(), Vec::new(), Vec::new());
         while !self.is_full() && scan.next_batch(&mut batch).await? {
-            self.checking.seen(&batch)?;
+            self.context.record_batch(&batch)?;
             let mut keys = Vec::with_capacity(batch.len());
-            let mut due = Vec::with_capacity(batch.len());
+            let mut expected = Vec::with_capacity(batch.len());
             let mut rows = Vec::with_capacity(batch.len());
             for (at, (row_key, row)) in batch.iter().enumerate() {
                 let handle = decode_record_handle(row_key)?;
-                let row = extension.extend(row, handle, &mut extended)?;
-                if !extension.has(0) {
+                let row = extender.extend(row, handle, &mut extended)?;
+                if !extender.index_includes_row(0) {
                     continue;
                 }
                 let mut entries = encoder.entries(row, handle)?;
                 while entries.next(&mut key, &mut value)?.is_some() {
                     keys.push(Bytes::copy_from_slice(&key));
-                    due.push(Bytes::copy_from_slice(&value));
+                    expected.push(Bytes::copy_from_slice(&value));
                     rows.push(at);
                 }
             }
             let entries = self.store.batch_get(&keys, self.ts).await?;
             for (at, entry) in entries.iter().enumerate() {
-                if self.is_full() || self.says(&keys[at], entry.as_ref(), &due[at]) {
+                if self.is_full() || self.is_equivalent(&keys[at], entry.as_ref(), &expected[at]) {
                     continue;
                 }
                 let handle = decode_record_handle(batch.key(rows[at]))?.to_owned();
                 let row = Bytes::copy_from_slice(batch.value(rows[at]));
-                let row = extension.extended(&row, handle.as_ref())?;
+                let row = extender.extended(&row, handle.as_ref())?;
                 let row = self.row_text(&handle, &row)?;
                 let entry = entry.as_ref().map(|entry| self.entry_text(&keys[at], entry));
-                self.wrong.insert(keys[at].clone());
-                self.found.push(IndexMismatch {
+                self.reported_keys.insert(keys[at].clone());
+                self.mismatches.push(IndexMismatch {
                     handle: handle_text(self.table, &handle),
                     entry: entry.unwrap_or_default(),
                     row,
@@ -132,18 +136,18 @@ impl<'a> MismatchSearch<'a> {
     }
 
     async fn entries_have_rows(&mut self, table: TableId) -> Result<()> {
-        let partitioner = Partitioner::of(self.table)?;
+        let partitioner = Partitioner::for_table(self.table)?;
         let (start, end) = index_range(table, self.index.id);
         let mut encoder = self.codec.encoder()?;
-        let mut extension = self.extension.clone();
+        let mut extender = self.extender.clone();
         let mut scan = self
             .store
             .scan(KeyRange::new(start, end), self.ts, crate::scan::stored())?;
         let mut batch = KvBatch::new();
         let (mut key, mut value) = (Vec::new(), Vec::new());
         while !self.is_full() && scan.next_batch(&mut batch).await? {
-            self.checking.seen(&batch)?;
-            let mut found = Vec::with_capacity(batch.len());
+            self.context.record_batch(&batch)?;
+            let mut mismatches = Vec::with_capacity(batch.len());
             let mut keys = Vec::with_capacity(batch.len());
             for (at, (entry_key, entry)) in batch.iter().enumerate() {
                 match self.codec.row_of(entry_key, entry) {
@@ -151,33 +155,36 @@ impl<'a> MismatchSearch<'a> {
                     Ok(row)
                         if partitioner
                             .as_ref()
-                            .is_some_and(|of| of.place_of(row.table).is_none()) => {}
+                            .is_some_and(|layout| layout.position_of(row.table).is_none()) => {}
                     Ok(row) => {
                         keys.push(Bytes::from(row.key()));
-                        found.push((at, row));
+                        mismatches.push((at, row));
                     }
                     Err(_) => self.add_entry(None, entry_key, entry, String::new()),
                 }
             }
             let rows = self.store.batch_get(&keys, self.ts).await?;
-            for ((at, RowId { table, handle }), row) in found.iter().zip(&rows) {
+            for ((at, RowId { table, handle }), row) in mismatches.iter().zip(&rows) {
                 let (entry_key, entry) = (batch.key(*at), batch.value(*at));
-                if self.is_full() || self.wrong.contains(entry_key) {
+                if self.is_full() || self.reported_keys.contains(entry_key) {
                     continue;
                 }
                 let Some(row) = row else {
                     self.add_entry(Some(handle), entry_key, entry, String::new());
                     continue;
                 };
-                let row = extension.extended(row, handle.as_ref())?;
+                let row = extender.extended(row, handle.as_ref())?;
                 encoder.set_table(*table);
-                let mut of_row = encoder.entries(&row, handle.as_ref())?;
-                let mut is_due = false;
-                while extension.has(0) && !is_due && of_row.next(&mut key, &mut value)?.is_some() {
+                let mut row_entries = encoder.entries(&row, handle.as_ref())?;
+                let mut is_expected = false;
+                while extender.index_includes_row(0)
+                    && !is_expected
+                    && row_entries.next(&mut key, &mut value)?.is_some()
+                {
                     let entry = Bytes::copy_from_slice(entry);
-                    is_due = key == entry_key && self.says(&key, Some(&entry), &value);
+                    is_expected = key == entry_key && self.is_equivalent(&key, Some(&entry), &value);
                 }
-                if !is_due {
+                if !is_expected {
                     let row = self.row_text(handle, &row)?;
                     self.add_entry(Some(handle), entry_key, entry, row);
                 }
@@ -187,27 +194,27 @@ impl<'a> MismatchSearch<'a> {
     }
 
     fn add_entry(&mut self, handle: Option<&Handle>, key: &[u8], entry: &[u8], row: String) {
-        self.found.push(IndexMismatch {
+        self.mismatches.push(IndexMismatch {
             handle: handle.map_or_else(String::new, |handle| handle_text(self.table, handle)),
             entry: self.entry_text(key, &Bytes::copy_from_slice(entry)),
             row,
         });
     }
 
-    /// Returns whether the entry under `key` is equivalent to the expected value `due`, even if it is encoded
-    /// differently.
-    fn says(&mut self, key: &[u8], entry: Option<&Bytes>, due: &[u8]) -> bool {
+    /// Returns whether the entry under `key` is equivalent to the expected value `expected`, even if it is
+    /// encoded differently.
+    fn is_equivalent(&mut self, key: &[u8], entry: Option<&Bytes>, expected: &[u8]) -> bool {
         let Some(entry) = entry else { return false };
-        if entry == due {
+        if entry == expected {
             return true;
         }
-        let due = Bytes::copy_from_slice(due);
-        let meaning = |value: &Bytes| {
+        let expected = Bytes::copy_from_slice(expected);
+        let decode = |value: &Bytes| {
             let row = self.codec.row_of(key, value).ok()?;
             Some((row, self.codec.values(key, value, None).ok()?))
         };
-        let same = meaning(entry).is_some_and(|meant| meaning(&due) == Some(meant));
-        self.rephrased |= same;
+        let same = decode(entry).is_some_and(|decoded| decode(&expected) == Some(decoded));
+        self.found_equivalent_encoding |= same;
         same
     }
 
@@ -235,16 +242,16 @@ impl<'a> MismatchSearch<'a> {
     }
 
     fn text(&self, handle: &Handle, values: &[Datum]) -> String {
-        let mut shown = Vec::with_capacity(values.len());
+        let mut texts = Vec::with_capacity(values.len());
         for (column, value) in self.parts().zip(values) {
             let mut text = String::new();
             push_value(&column.field_type, -1, value, &mut text);
-            shown.push(text);
+            texts.push(text);
         }
         format!(
             "handle: {}, values: [{}]",
             handle_text(self.table, handle),
-            shown.join(" ")
+            texts.join(" ")
         )
     }
 }

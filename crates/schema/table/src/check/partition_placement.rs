@@ -8,29 +8,31 @@ use ilmenite_store::{KeyRange, KvBatch, StoreRef, Timestamp};
 use crate::StoredRowPartitioner;
 use crate::error::Result;
 
-/// Returns whether any row stored in the table or partition `rows_of` does not belong in the partition
-/// `place` of `table`. A row that fits no partition also counts.
+/// Returns whether any row stored in the table or partition `source_id` does not belong in the partition
+/// `partition_id` of `table`. A row that fits no partition also counts.
 ///
-/// Fails with `Cancelled` if `is_to_stop` returns true, and passes on store errors.
+/// Fails with `Cancelled` if `is_cancelled` returns true, and passes on store errors.
 pub async fn has_misplaced_row(
     store: &StoreRef,
     table: &TableInfo,
-    (rows_of, place): (TableId, TableId),
+    (source_id, partition_id): (TableId, TableId),
     ts: Timestamp,
-    is_to_stop: impl Fn() -> bool,
+    is_cancelled: impl Fn() -> bool,
 ) -> Result<bool> {
-    let Some(mut places) = StoredRowPartitioner::of(table)? else {
+    let Some(mut partitioner) = StoredRowPartitioner::for_table(table)? else {
         return Ok(false);
     };
-    let (start, end) = record_range(rows_of);
+    let (start, end) = record_range(source_id);
     let mut scan = store.scan(KeyRange::new(start, end), ts, crate::scan::stored())?;
     let mut batch = KvBatch::new();
     while scan.next_batch(&mut batch).await? {
-        if is_to_stop() {
+        if is_cancelled() {
             return Err(ilmenite_store::Error::Cancelled.into());
         }
         for (key, row) in batch.iter() {
-            if places.place(&Bytes::copy_from_slice(row), decode_record_handle(key)?)? != Some(place) {
+            if partitioner.locate(&Bytes::copy_from_slice(row), decode_record_handle(key)?)?
+                != Some(partition_id)
+            {
                 return Ok(true);
             }
         }

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use crate::duplicate::{handle_text, push_value};
 use crate::encoding::{handle_layout, is_in_handle, missing_value, row_column};
 use crate::error::{Error, Result};
-use crate::generated_columns::{CheckConstraintValidator, RowExtender, is_looked_at};
+use crate::generated_columns::{CheckConstraintValidator, RowExtender, needs_row_scan};
 use crate::retained::is_saved_from_key;
 
 /// A validator that finds rows whose values violate the table's definition.
@@ -36,7 +36,7 @@ impl<'t> ValueCheck<'t> {
     /// Creates a validator for NOT NULL, stored generated columns and CHECK constraints. It also detects rows
     /// that a column type change failed to convert, which have a value under the column's old id but none
     /// under its new id.
-    fn of_public_rules(table: &'t TableInfo) -> Result<Self> {
+    fn for_public_constraints(table: &'t TableInfo) -> Result<Self> {
         let is_public = |column: &ColumnInfo| column.state == SchemaState::Public;
         let mut check = ValueCheck::recomputing(table, is_public)?;
         let handle = handle_layout(table)?;
@@ -48,14 +48,15 @@ impl<'t> ValueCheck<'t> {
                     .push((column, missing_value(column)? == Datum::Null));
             }
         }
-        check.checks = CheckConstraintValidator::in_state(table, |state| state == SchemaState::Public)?;
+        check.checks =
+            CheckConstraintValidator::for_checks_in_state(table, |state| state == SchemaState::Public)?;
         Ok(check)
     }
 
     /// Creates a validator that checks that each column rewritten or backfilled by a DDL job matches the
     /// value computed from its source columns.
-    pub fn of_rewritten_columns(table: &'t TableInfo) -> Result<Self> {
-        let mut check = ValueCheck::recomputing(table, |column| is_looked_at(table, column))?;
+    pub fn for_rewritten_columns(table: &'t TableInfo) -> Result<Self> {
+        let mut check = ValueCheck::recomputing(table, |column| needs_row_scan(table, column))?;
         let saved = table
             .columns
             .iter()
@@ -172,11 +173,11 @@ impl<'t> ValueCheck<'t> {
         let Some(checks) = &mut self.checks else {
             return Ok(None);
         };
-        let broken = checks.broken_by(&Bytes::copy_from_slice(row), handle)?;
-        Ok(broken.map(|broken| {
+        let violation = checks.find_violation(&Bytes::copy_from_slice(row), handle)?;
+        Ok(violation.map(|violation| {
             format!(
                 "CHECK constraint '{}' is violated by '{}'",
-                broken.check, broken.values
+                violation.check, violation.values
             )
         }))
     }
@@ -190,7 +191,7 @@ pub(super) async fn check_values_at(
     ts: Timestamp,
     cancel: &CancellationToken,
 ) -> Result<()> {
-    let mut check = ValueCheck::of_public_rules(table)?;
+    let mut check = ValueCheck::for_public_constraints(table)?;
     if check.is_empty() {
         return Ok(());
     }

@@ -10,7 +10,7 @@ use ilmenite_types::Datum;
 use super::CompiledGeneratedColumn;
 use crate::change::is_same_value;
 use crate::error::{Error, Result};
-use crate::type_change::strict;
+use crate::type_change::strict_context;
 
 /// A converter from the new type of a rewritten column to its old type.
 pub struct BackConversion {
@@ -33,7 +33,7 @@ impl std::fmt::Debug for BackConversion {
 
 impl BackConversion {
     /// Returns `None` unless `old` is the old version of a rewritten column.
-    pub fn of(table: &TableInfo, old: &ColumnInfo) -> Result<Option<Self>> {
+    pub fn for_column(table: &TableInfo, old: &ColumnInfo) -> Result<Option<Self>> {
         let Some(ColumnTransition::Replaced(link)) = &old.transition else {
             return Ok(None);
         };
@@ -45,20 +45,20 @@ impl BackConversion {
             has_readers: old.state.writes(),
             forward: compile_conversion(old, new, &link.forward)?,
             backward: compile_conversion(new, old, &link.backward)?,
-            strict: strict(1),
+            strict: strict_context(1),
             lenient: EvalContext::for_tables(),
         }))
     }
 
     /// Sets the old version's value in a row whose TIMESTAMP values are in UTC. `stored` is the row before an
-    /// update, and `number` is the row's number for error messages.
-    pub(super) fn fill(&self, row: &mut [Datum], stored: Option<&[Datum]>, number: u64) -> Result<()> {
+    /// update, and `row_number` is the row's number for error messages.
+    pub(super) fn fill(&self, row: &mut [Datum], stored: Option<&[Datum]>, row_number: u64) -> Result<()> {
         let value = &row[self.new];
         row[self.old] = match stored.filter(|stored| is_same_value(&stored[self.new], value)) {
             Some(stored) => stored[self.old].clone(),
             None => match self.convert(value) {
                 Some(old) => old,
-                None if self.has_readers => return Err(self.refusal(value, number)),
+                None if self.has_readers => return Err(self.conversion_error(value, row_number)),
                 None => Datum::Null,
             },
         };
@@ -92,10 +92,10 @@ impl BackConversion {
             .filter(|old| *old != Datum::Null)
     }
 
-    fn refusal(&self, value: &Datum, number: u64) -> Error {
-        let mut error = match self.backward.value(from_ref(value), &strict(number)) {
+    fn conversion_error(&self, value: &Datum, row_number: u64) -> Error {
+        let mut error = match self.backward.value(from_ref(value), &strict_context(row_number)) {
             Err(Error::Expression(error)) => error,
-            _ => ilmenite_error::Error::data_truncated(&self.backward.name, number),
+            _ => ilmenite_error::Error::data_truncated(&self.backward.name, row_number),
         };
         error.message +=
             "; the value must also fit the column's previous type until ALTER TABLE has finished";

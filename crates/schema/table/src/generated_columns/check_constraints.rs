@@ -7,7 +7,7 @@ use ilmenite_codec::{HandleRef, RowDecoder};
 use ilmenite_expr::EvalContext;
 use ilmenite_types::Datum;
 
-use super::{ExprOwner, ReferencingObject, RowExtender, TableExpr, is_computed};
+use super::{ExprOwner, ReferencingObject, RowExtender, TableExpr, is_computed_on_read};
 use crate::encoding::{handle_layout, row_column};
 use crate::error::Result;
 
@@ -15,7 +15,7 @@ use crate::error::Result;
 pub struct CheckConstraintValidator {
     /// The constraints, with their names.
     checks: Vec<(String, TableExpr)>,
-    extension: RowExtender,
+    extender: RowExtender,
     /// The decoder for all of the table's columns.
     decoder: RowDecoder,
     table: TableInfo,
@@ -33,30 +33,36 @@ pub struct CheckConstraintViolation {
 
 impl CheckConstraintValidator {
     /// Returns a validator for the enforced constraints that are not yet public, or `None` if there are none.
-    pub fn of(table: &TableInfo) -> Result<Option<Self>> {
-        CheckConstraintValidator::in_state(table, |state| state != SchemaState::Public)
+    pub fn for_pending_checks(table: &TableInfo) -> Result<Option<Self>> {
+        CheckConstraintValidator::for_checks_in_state(table, |state| state != SchemaState::Public)
     }
 
     /// Returns a validator for the enforced constraints whose schema state matches `wanted`, or `None` if
     /// there are none.
-    pub(crate) fn in_state(table: &TableInfo, wanted: fn(SchemaState) -> bool) -> Result<Option<Self>> {
+    pub(crate) fn for_checks_in_state(
+        table: &TableInfo,
+        wanted: fn(SchemaState) -> bool,
+    ) -> Result<Option<Self>> {
         let mut checks = Vec::new();
         for check in &table.checks.list {
             if check.enforced && wanted(check.state) {
                 let name = &check.name.original;
-                let reader = ReferencingObject::of(check.state);
-                let made = TableExpr::read_by(reader, table, &check.condition, ExprOwner::Check(name))?;
-                checks.push((name.clone(), made));
+                let reader = ReferencingObject::from_state(check.state);
+                let compiled =
+                    TableExpr::for_reader(reader, table, &check.condition, ExprOwner::Check(name))?;
+                checks.push((name.clone(), compiled));
             }
         }
         if checks.is_empty() {
             return Ok(None);
         }
-        let is_read = |at: usize| checks.iter().any(|(_, made)| made.reads.contains(&at));
-        let extension = RowExtender::new(table, |column| is_computed(column) && is_read(column.offset))?;
+        let is_read = |at: usize| checks.iter().any(|(_, compiled)| compiled.reads.contains(&at));
+        let extender = RowExtender::new(table, |column| {
+            is_computed_on_read(column) && is_read(column.offset)
+        })?;
         let columns = table.columns.iter().map(row_column).collect::<Result<Vec<_>>>()?;
         Ok(Some(CheckConstraintValidator {
-            extension,
+            extender,
             decoder: RowDecoder::new(&columns, &handle_layout(table)?)?,
             checks,
             table: table.clone(),
@@ -66,20 +72,21 @@ impl CheckConstraintValidator {
     }
 
     /// Returns the first constraint that the stored row violates, if any.
-    pub fn broken_by(
+    pub fn find_violation(
         &mut self,
         stored: &Bytes,
         handle: HandleRef<'_>,
     ) -> Result<Option<CheckConstraintViolation>> {
-        let stored = self.extension.extended(stored, handle)?;
+        let stored = self.extender.extended(stored, handle)?;
         self.row.clear();
         self.decoder.decode(&stored, handle, None, &mut self.row)?;
-        for (name, made) in &self.checks {
-            if made.expr.eval_bool(&self.row, &self.context)? == Some(false) {
+        for (name, compiled) in &self.checks {
+            if compiled.expr.eval_bool(&self.row, &self.context)? == Some(false) {
                 let text = |at: &usize| {
                     let mut text = Vec::new();
-                    let known = self.row[*at].write_text(&self.table.columns[*at].field_type, &mut text);
-                    if known {
+                    let is_not_null =
+                        self.row[*at].write_text(&self.table.columns[*at].field_type, &mut text);
+                    if is_not_null {
                         String::from_utf8_lossy(&text).into_owned()
                     } else {
                         "NULL".to_owned()
@@ -87,7 +94,7 @@ impl CheckConstraintValidator {
                 };
                 return Ok(Some(CheckConstraintViolation {
                     check: name.clone(),
-                    values: made.reads.iter().map(text).collect::<Vec<_>>().join("-"),
+                    values: compiled.reads.iter().map(text).collect::<Vec<_>>().join("-"),
                 }));
             }
         }

@@ -13,7 +13,7 @@ use ilmenite_expr::{EvalContext, convert_for_column};
 use ilmenite_types::{Datum, FieldFlags, FieldType, JsonKind, JsonRef, TypeCode};
 
 use crate::error::Result;
-use crate::type_change::strict;
+use crate::type_change::strict_context;
 
 /// A converter from JSON documents to the elements of a multi-valued index.
 #[derive(Clone)]
@@ -36,7 +36,7 @@ impl std::fmt::Debug for ArrayElementConverter {
 
 impl ArrayElementConverter {
     /// Returns the converter for an array column, or `None` for any other column.
-    pub fn of(table: &TableInfo, column: &ColumnInfo) -> Result<Option<Self>> {
+    pub fn for_column(table: &TableInfo, column: &ColumnInfo) -> Result<Option<Self>> {
         if !column.field_type.array {
             return Ok(None);
         }
@@ -49,7 +49,7 @@ impl ArrayElementConverter {
             index: name.original.clone(),
             codec: ColumnCodec::new(&ty)?,
             ty,
-            strict: Arc::new(strict(1)),
+            strict: Arc::new(strict_context(1)),
         }))
     }
 
@@ -108,17 +108,17 @@ impl ArrayElementConverter {
             JsonKind::Opaque(_, bytes) => Datum::Bytes(Bytes::copy_from_slice(bytes)),
         };
         let is_inexact = matches!(value, Datum::Double(_));
-        convert_for_column(value, &self.ty, &self.ty, &self.index, &self.strict).map_err(|refusal| {
-            match refusal.code {
-                _ if self.ty.is_time() || self.ty.tp == TypeCode::Duration => {
-                    Refusal::truncated_for_index(&self.index, row)
-                }
-                code::out_of_range if is_inexact && self.ty.is_integer() => {
-                    Refusal::json_out_of_range_for_index(&self.index)
-                }
-                code::out_of_range => Refusal::out_of_range_for_index(&self.index, row),
-                _ => Refusal::invalid_json_for_index(&self.index),
+        convert_for_column(value, &self.ty, &self.ty, &self.index, &self.strict).map_err(|error| match error
+            .code
+        {
+            _ if self.ty.is_time() || self.ty.tp == TypeCode::Duration => {
+                Refusal::truncated_for_index(&self.index, row)
             }
+            code::out_of_range if is_inexact && self.ty.is_integer() => {
+                Refusal::json_out_of_range_for_index(&self.index)
+            }
+            code::out_of_range => Refusal::out_of_range_for_index(&self.index, row),
+            _ => Refusal::invalid_json_for_index(&self.index),
         })
     }
 
@@ -140,7 +140,7 @@ impl ArrayElementConverter {
 
     /// Returns whether an index lookup finds all JSON values that equal `element`. This is false for a number
     /// in a string index, because equal numbers can have different text forms.
-    pub fn finds(&self, element: JsonRef<'_>) -> bool {
+    pub fn lookup_finds_all(&self, element: JsonRef<'_>) -> bool {
         !self.ty.is_string() || matches!(element.kind(), JsonKind::String(_))
     }
 }

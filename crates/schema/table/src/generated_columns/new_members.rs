@@ -14,7 +14,7 @@ pub(super) struct NewMemberGuard {
 }
 
 impl NewMemberGuard {
-    pub(super) fn of(column: &ColumnInfo) -> Option<Self> {
+    pub(super) fn for_column(column: &ColumnInfo) -> Option<Self> {
         Some(NewMemberGuard {
             published: column.published_members()? as u64,
             position: column.offset,

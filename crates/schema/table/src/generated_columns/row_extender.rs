@@ -14,13 +14,13 @@ use ilmenite_types::{Datum, FieldType};
 
 use super::index_set::IndexSet;
 use super::{
-    CompiledGeneratedColumn, ExprOwner, ReferencingObject, TableExpr, cell_type, compile, is_computed,
-    is_looked_at,
+    CompiledGeneratedColumn, ExprOwner, ReferencingObject, TableExpr, cell_type, compile,
+    is_computed_on_read, needs_row_scan,
 };
 use crate::encoding::{cell_id, handle_layout, omits_null, row_column};
 use crate::error::{Error, Result};
 use crate::retained::{RetainedValue, is_saved_from_key};
-use crate::type_change::strict;
+use crate::type_change::strict_context;
 
 /// An evaluator that adds the values of generated columns to stored rows that lack them. Each clone has its
 /// own buffers. Most tables have no such columns, and their rows pass through unchanged.
@@ -28,17 +28,17 @@ use crate::type_change::strict;
 pub struct RowExtender {
     /// The evaluation state, or `None` if there is nothing to compute. It is boxed because every scan and
     /// writer has an instance, which must be cheap for ordinary tables.
-    work: Option<Box<RowExtenderState>>,
+    state: Option<Box<RowExtenderState>>,
     /// The partial indexes whose WHERE condition excludes the row that was processed last.
-    left_out: IndexSet,
+    excluded_indexes: IndexSet,
 }
 
 #[derive(Clone)]
 struct RowExtenderState {
     plan: Arc<RowExtenderPlan>,
     /// The position of the column whose value a schema change last failed to compute.
-    failed: Option<usize>,
-    given: Vec<Datum>,
+    failed_position: Option<usize>,
+    input_values: Vec<Datum>,
     row: Vec<Datum>,
     writer: RowWriter,
     /// Whether a shadow column's stored value is used if the row has one. A transaction on the next definition
@@ -48,9 +48,9 @@ struct RowExtenderState {
 
 /// The evaluation plan for generated columns, compiled once per table version.
 struct RowExtenderPlan {
-    /// The decoder for the stored input columns. `given` holds their positions in the table.
+    /// The decoder for the stored input columns. `input_positions` holds their positions in the table.
     decoder: RowDecoder,
-    given: Vec<usize>,
+    input_positions: Vec<usize>,
     /// The generated columns to compute, in dependency order.
     computed: Vec<CompiledGeneratedColumn>,
     /// For each computed column, the old values that take precedence in an undo.
@@ -61,8 +61,8 @@ struct RowExtenderPlan {
     conditions: Vec<(usize, Expr)>,
     context: EvalContext,
     /// Whether conversion errors are reported in the form that MySQL uses for ALTER TABLE.
-    alters: bool,
-    /// The types of all columns if `alters` is set, for describing a failure.
+    reports_alter_errors: bool,
+    /// The types of all columns if `reports_alter_errors` is set, for describing a failure.
     types: Vec<FieldType>,
 }
 
@@ -76,77 +76,91 @@ struct ExtenderOutputColumn {
 
 impl std::fmt::Debug for RowExtender {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let added = self.work.iter().flat_map(|work| &work.plan.added);
+        let added = self.state.iter().flat_map(|state| &state.plan.added);
         f.debug_set().entries(added.map(|column| column.id)).finish()
     }
 }
 
 impl RowExtender {
     /// Returns whether there is nothing to compute, so that rows pass through unchanged.
-    pub fn is_nothing(&self) -> bool {
-        self.work.is_none()
+    pub fn is_noop(&self) -> bool {
+        self.state.is_none()
     }
 
     /// Creates an evaluator that adds the generated columns selected by `wanted`.
     pub fn new(table: &TableInfo, wanted: impl Fn(&ColumnInfo) -> bool) -> Result<Self> {
-        RowExtender::with(table, wanted, EvalContext::for_tables(), false)
+        RowExtender::with_context(table, wanted, EvalContext::for_tables(), false)
     }
 
     /// Creates an evaluator for the columns that a schema change is adding and that existing rows lack. A
     /// value that does not fit is an error, even for a new virtual column, which is validated but not added
     /// to the row.
-    pub fn of_new_columns(table: &TableInfo) -> Result<Self> {
-        let is_new = |column: &&ColumnInfo| is_looked_at(table, column) || is_saved_from_key(table, column);
+    pub fn for_new_columns(table: &TableInfo) -> Result<Self> {
+        let is_new = |column: &&ColumnInfo| needs_row_scan(table, column) || is_saved_from_key(table, column);
         let wanted = table.columns.iter().filter(is_new).collect();
-        RowExtender::made(table, is_computed, wanted, Vec::new(), strict(1), true)
+        RowExtender::build(
+            table,
+            is_computed_on_read,
+            wanted,
+            Vec::new(),
+            strict_context(1),
+            true,
+        )
     }
 
     /// Creates an evaluator for the virtual columns of the indexes that are being built. A value that cannot
     /// be computed, or that does not fit its column, is an error.
-    pub fn of_new_index_parts(table: &TableInfo) -> Result<Self> {
+    pub fn for_new_index_parts(table: &TableInfo) -> Result<Self> {
         let is_new_part = |column: &ColumnInfo| {
             let building = table.indexes.iter().filter(|index| index.building_job.is_some());
             let mut parts = building.flat_map(|index| &index.columns);
             column.is_virtual() && parts.any(|part| part.offset == column.offset)
         };
-        RowExtender::with(table, is_new_part, strict(1), true)
+        RowExtender::with_context(table, is_new_part, strict_context(1), true)
     }
 
     /// Makes the evaluator ignore the stored values of shadow columns, so that they can be verified.
     pub(crate) fn recomputing_shadows(mut self) -> Self {
-        if let Some(work) = &mut self.work {
-            work.reuses_shadows = false;
+        if let Some(state) = &mut self.state {
+            state.reuses_shadows = false;
         }
         self
     }
 
     /// Sets the row number that subsequent error messages report.
-    pub fn at_row(&self, number: u64) {
-        if let Some(work) = &self.work {
-            work.plan.context.row_number.store(number, Ordering::Relaxed);
+    pub fn set_row_number(&self, number: u64) {
+        if let Some(state) = &self.state {
+            state.plan.context.row_number.store(number, Ordering::Relaxed);
         }
     }
 
-    fn with(
+    fn with_context(
         table: &TableInfo,
         wanted: impl Fn(&ColumnInfo) -> bool,
         context: EvalContext,
-        alters: bool,
+        reports_alter_errors: bool,
     ) -> Result<Self> {
         let wanted = |column: &&ColumnInfo| column.is_generated() && wanted(column);
         let wanted: Vec<&ColumnInfo> = table.columns.iter().filter(wanted).collect();
-        RowExtender::made(table, is_computed, wanted, Vec::new(), context, alters)
+        RowExtender::build(
+            table,
+            is_computed_on_read,
+            wanted,
+            Vec::new(),
+            context,
+            reports_alter_errors,
+        )
     }
 
-    /// Builds the evaluation plan. `lacking` selects the generated columns that may be absent from stored
+    /// Builds the evaluation plan. `is_unstored` selects the generated columns that may be absent from stored
     /// rows.
-    fn made(
+    fn build(
         table: &TableInfo,
-        lacking: fn(&ColumnInfo) -> bool,
+        is_unstored: fn(&ColumnInfo) -> bool,
         mut wanted: Vec<&ColumnInfo>,
         conditions: Vec<(usize, TableExpr)>,
         context: EvalContext,
-        alters: bool,
+        reports_alter_errors: bool,
     ) -> Result<Self> {
         if wanted.is_empty() && conditions.is_empty() {
             return Ok(RowExtender::default());
@@ -159,7 +173,7 @@ impl RowExtender {
         for column in compile(table)?.into_iter().rev() {
             let info = &table.columns[column.position];
             let is_wanted = wanted.iter().any(|wanted| wanted.id == info.id);
-            if is_wanted || (lacking(info) && needed.contains(&column.position)) {
+            if is_wanted || (is_unstored(info) && needed.contains(&column.position)) {
                 needed.extend(&column.reads);
                 computed.push(column);
             }
@@ -170,11 +184,11 @@ impl RowExtender {
         needed.retain(|at| {
             !computed
                 .iter()
-                .any(|column| column.position == *at && !column.is_copy)
+                .any(|column| column.position == *at && !column.is_shadow)
         });
         let stored = needed.iter().map(|at| row_column(&table.columns[*at]));
         let decoder = RowDecoder::new(&stored.collect::<Result<Vec<_>>>()?, &handle_layout(table)?)?;
-        if alters {
+        if reports_alter_errors {
             wanted.retain(|column| !column.is_virtual());
         }
         let mut added = wanted
@@ -184,52 +198,59 @@ impl RowExtender {
         added.sort_by_key(|column| column.id);
         let retained = computed
             .iter()
-            .map(|column| RetainedValue::of(table, &table.columns[column.position]));
+            .map(|column| RetainedValue::for_shadow(table, &table.columns[column.position]));
         let plan = RowExtenderPlan {
             retained: retained.collect::<Result<_>>()?,
             decoder,
-            given: needed,
+            input_positions: needed,
             computed,
             added,
-            conditions: conditions.into_iter().map(|(at, made)| (at, made.expr)).collect(),
+            conditions: conditions
+                .into_iter()
+                .map(|(at, compiled)| (at, compiled.expr))
+                .collect(),
             context,
-            alters,
+            reports_alter_errors,
             types: table
                 .columns
                 .iter()
-                .filter(|_| alters)
+                .filter(|_| reports_alter_errors)
                 .map(|column| column.field_type.clone())
                 .collect(),
         };
-        let work = RowExtenderState {
-            failed: None,
-            given: Vec::new(),
+        let state = RowExtenderState {
+            failed_position: None,
+            input_values: Vec::new(),
             row: vec![Datum::Null; table.columns.len()],
             plan: Arc::new(plan),
             writer: RowWriter::default(),
             reuses_shadows: true,
         };
         Ok(RowExtender {
-            work: Some(Box::new(work)),
-            left_out: IndexSet::default(),
+            state: Some(Box::new(state)),
+            excluded_indexes: IndexSet::default(),
         })
     }
 
     /// Creates an evaluator that adds the unstored columns of the given indexes. It also evaluates the
-    /// conditions of partial indexes (see `has`).
+    /// conditions of partial indexes (see `index_includes_row`).
     pub fn for_indexes(table: &TableInfo, ids: &[IndexId]) -> Result<Self> {
-        RowExtender::of_indexes(table, ids, is_computed)
+        RowExtender::build_for_indexes(table, ids, is_computed_on_read)
     }
 
     /// Works like `for_indexes`, for rows that are known to contain all stored columns, including non-public
     /// ones.
     pub fn for_indexes_of_complete_rows(table: &TableInfo, ids: &[IndexId]) -> Result<Self> {
-        RowExtender::of_indexes(table, ids, |column| {
+        RowExtender::build_for_indexes(table, ids, |column| {
             column.is_generated() && !column.generated.stored
         })
     }
 
-    fn of_indexes(table: &TableInfo, ids: &[IndexId], lacking: fn(&ColumnInfo) -> bool) -> Result<Self> {
+    fn build_for_indexes(
+        table: &TableInfo,
+        ids: &[IndexId],
+        is_unstored: fn(&ColumnInfo) -> bool,
+    ) -> Result<Self> {
         if ids.len() > IndexSet::CAPACITY {
             return Err(Error::Bug(format!(
                 "cannot maintain {} indexes of table {}: the number exceeds the internal limit",
@@ -244,26 +265,29 @@ impl RowExtender {
         };
         let is_part = |column: &&ColumnInfo| {
             let mut parts = indexes().flat_map(|(_, index)| &index.columns);
-            lacking(column) && parts.any(|part| part.offset == column.offset)
+            is_unstored(column) && parts.any(|part| part.offset == column.offset)
         };
         let mut conditions = Vec::new();
         for (at, index) in indexes().filter(|(_, index)| !index.condition.is_empty()) {
             let owner = ExprOwner::Index(&index.name.original);
-            let reader = ReferencingObject::of(index.state);
-            let made = TableExpr::read_by(reader, table, &index.condition, owner)?;
-            conditions.push((at, made));
+            let reader = ReferencingObject::from_state(index.state);
+            let compiled = TableExpr::for_reader(reader, table, &index.condition, owner)?;
+            conditions.push((at, compiled));
         }
         let parts = table.columns.iter().filter(is_part).collect();
         let context = EvalContext::for_tables();
-        RowExtender::made(table, lacking, parts, conditions, context, false)
+        RowExtender::build(table, is_unstored, parts, conditions, context, false)
     }
 
     /// Returns the name of the column that a schema change has just failed to compute, and the values of its
     /// inputs, formatted as `v1-v2`.
     pub fn failed_column(&self) -> Option<(String, String)> {
         let RowExtenderState {
-            plan, failed, row, ..
-        } = &**self.work.as_ref()?;
+            plan,
+            failed_position: failed,
+            row,
+            ..
+        } = &**self.state.as_ref()?;
         let column = plan
             .computed
             .iter()
@@ -274,24 +298,26 @@ impl RowExtender {
 
     /// Returns the positions in the table of the columns that are read from the stored row.
     pub(crate) fn inputs(&self) -> &[usize] {
-        self.work.as_ref().map_or(&[], |work| &work.plan.given[..])
+        self.state
+            .as_ref()
+            .map_or(&[], |state| &state.plan.input_positions[..])
     }
 
     /// Returns the partial indexes whose WHERE condition excludes the row that was processed last.
-    pub(crate) fn left_out(&self) -> IndexSet {
-        self.left_out
+    pub(crate) fn excluded_indexes(&self) -> IndexSet {
+        self.excluded_indexes
     }
 
     /// Returns whether an index includes the row that was processed last, which a partial index may not. `at`
     /// is the index's position in the list that the evaluator was created with.
     #[inline]
-    pub fn has(&self, at: usize) -> bool {
-        !self.left_out.contains(at)
+    pub fn index_includes_row(&self, at: usize) -> bool {
+        !self.excluded_indexes.contains(at)
     }
 
     /// Returns whether there is nothing to compute, so that rows pass through unchanged.
     pub fn is_empty(&self) -> bool {
-        self.work.is_none()
+        self.state.is_none()
     }
 
     /// Returns the row with the generated columns added, written to `out`. Returns `stored` itself if there
@@ -303,11 +329,11 @@ impl RowExtender {
         handle: HandleRef<'_>,
         out: &'a mut Vec<u8>,
     ) -> Result<&'a [u8]> {
-        let Some(work) = &mut self.work else {
+        let Some(state) = &mut self.state else {
             return Ok(stored);
         };
         out.clear();
-        self.left_out = work.put_in(&Bytes::copy_from_slice(stored), handle, out)?;
+        self.excluded_indexes = state.extend_into(&Bytes::copy_from_slice(stored), handle, out)?;
         Ok(out)
     }
 
@@ -318,22 +344,22 @@ impl RowExtender {
         handle: HandleRef<'_>,
         out: &'a mut Vec<u8>,
     ) -> Result<&'a [u8]> {
-        let Some(work) = &mut self.work else {
+        let Some(state) = &mut self.state else {
             return Ok(stored);
         };
         out.clear();
-        self.left_out = work.put_in(stored, handle, out)?;
+        self.excluded_indexes = state.extend_into(stored, handle, out)?;
         Ok(out)
     }
 
     /// Works like `extend`, but returns `Bytes`, for callers that retain slices of the row.
     #[inline]
     pub fn extended<'a>(&mut self, stored: &'a Bytes, handle: HandleRef<'_>) -> Result<Cow<'a, Bytes>> {
-        let Some(work) = &mut self.work else {
+        let Some(state) = &mut self.state else {
             return Ok(Cow::Borrowed(stored));
         };
         let mut out = Vec::with_capacity(stored.len() + 32);
-        self.left_out = work.put_in(stored, handle, &mut out)?;
+        self.excluded_indexes = state.extend_into(stored, handle, &mut out)?;
         Ok(Cow::Owned(out.into()))
     }
 }
@@ -341,13 +367,14 @@ impl RowExtender {
 impl RowExtenderState {
     /// Writes the row, with its generated columns added, to `out`. Returns the partial indexes that exclude
     /// the row.
-    fn put_in(&mut self, stored: &Bytes, handle: HandleRef<'_>, out: &mut Vec<u8>) -> Result<IndexSet> {
+    fn extend_into(&mut self, stored: &Bytes, handle: HandleRef<'_>, out: &mut Vec<u8>) -> Result<IndexSet> {
         let plan = &*self.plan;
-        self.given.clear();
-        plan.decoder.decode(stored, handle, None, &mut self.given)?;
+        self.input_values.clear();
+        plan.decoder
+            .decode(stored, handle, None, &mut self.input_values)?;
         // The row buffer is reused without being cleared, because columns that are neither decoded nor
         // computed are never set and remain NULL.
-        for (at, value) in plan.given.iter().zip(self.given.drain(..)) {
+        for (at, value) in plan.input_positions.iter().zip(self.input_values.drain(..)) {
             self.row[*at] = value;
         }
         for (column, retained) in plan.computed.iter().zip(&plan.retained) {
@@ -357,29 +384,29 @@ impl RowExtenderState {
                 self.row[column.position] = value;
                 continue;
             }
-            if column.is_copy && self.reuses_shadows && self.row[column.position] != Datum::Null {
+            if column.is_shadow && self.reuses_shadows && self.row[column.position] != Datum::Null {
                 continue;
             }
             let value = column.value(&self.row, &plan.context);
             self.row[column.position] = match value {
                 // Only rows that the previous definition can compute have entries in its indexes.
-                Err(Error::Expression(_)) if column.replaced.is_some() => Datum::Null,
-                Err(Error::Expression(error)) if plan.alters => {
-                    self.failed = Some(column.position);
-                    return Err(column.in_words_of_alter(error, plan.context.row_number()).into());
+                Err(Error::Expression(_)) if column.replaced_state.is_some() => Datum::Null,
+                Err(Error::Expression(error)) if plan.reports_alter_errors => {
+                    self.failed_position = Some(column.position);
+                    return Err(column.to_alter_error(error, plan.context.row_number()).into());
                 }
                 value => value?,
             };
         }
-        let mut left_out = IndexSet::default();
+        let mut excluded_indexes = IndexSet::default();
         for (at, condition) in &plan.conditions {
             if condition.eval_bool(&self.row, &plan.context)? != Some(true) {
-                left_out.insert(*at);
+                excluded_indexes.insert(*at);
             }
         }
         plan.merge(stored, &self.row, &mut self.writer)?;
         self.writer.finish(out);
-        Ok(left_out)
+        Ok(excluded_indexes)
     }
 }
 

@@ -23,7 +23,7 @@ pub enum ExprOwner<'a> {
 
 /// The functions that a DEFAULT expression may call even though they are session-dependent or
 /// non-deterministic.
-const IN_DEFAULTS: [&str; 20] = [
+const FUNCTIONS_ALLOWED_IN_DEFAULTS: [&str; 20] = [
     "NEXTVAL",
     "NOW",
     "SYSDATE",
@@ -83,7 +83,7 @@ impl ReferencingObject {
         column: None,
     };
 
-    pub(crate) fn of(state: SchemaState) -> Self {
+    pub(crate) fn from_state(state: SchemaState) -> Self {
         ReferencingObject { state, column: None }
     }
 }
@@ -91,7 +91,7 @@ impl ReferencingObject {
 /// A pseudo table name that qualifies a column reference, so that it resolves to the column's current version
 /// and not to its pending replacement. It cannot collide with a real table, because table names cannot end
 /// with a space.
-pub const AS_IT_WAS: &str = "as it was ";
+pub const OLD_VERSION_QUALIFIER: &str = "as it was ";
 
 /// Returns the column that will have this name once the current schema change completes. A column that is
 /// being changed appears twice, with the new version last.
@@ -110,10 +110,11 @@ pub fn newest_column<'c>(
 impl Scope for TableColumnScope<'_> {
     fn column(&mut self, name: &ColumnName<'_>) -> Result<Expr> {
         let lower = name.column.to_lowercase();
-        let found = match self.reader.state == SchemaState::Public || name.table == Some(AS_IT_WAS) {
-            true => self.columns.iter().find(|column| column.name.lower == lower),
-            false => newest_column(self.columns, &lower, self.reader.column),
-        };
+        let found =
+            match self.reader.state == SchemaState::Public || name.table == Some(OLD_VERSION_QUALIFIER) {
+                true => self.columns.iter().find(|column| column.name.lower == lower),
+                false => newest_column(self.columns, &lower, self.reader.column),
+            };
         let Some(column) = found else {
             return Err(match self.owner {
                 ExprOwner::Column(_) => Error::unknown_column(name, "generated column function"),
@@ -138,18 +139,18 @@ impl Scope for TableColumnScope<'_> {
     }
 
     fn stored_function(&mut self, _: Option<&str>, name: &str, _: Vec<Expr>) -> Result<Option<Expr>> {
-        Err(self.owner.refuse(&format!("`{name}`")))
+        Err(self.owner.disallowed_function_error(&format!("`{name}`")))
     }
 
     fn system_variable(&mut self, _: &str, _: bool) -> Result<FieldType> {
-        Err(self.owner.refuse(""))
+        Err(self.owner.disallowed_function_error(""))
     }
 }
 
 impl ExprOwner<'_> {
     /// Returns the error for an expression that calls the session-dependent `function`. An empty name means
     /// that the expression reads a variable.
-    fn refuse(self, function: &str) -> Error {
+    fn disallowed_function_error(self, function: &str) -> Error {
         let function = function.to_lowercase();
         match (self, &function[..]) {
             (ExprOwner::Column(name) | ExprOwner::Index(name) | ExprOwner::Default(name), "") => {
@@ -169,13 +170,13 @@ impl TableExpr {
     /// Compiles an expression from the SQL text stored in the catalog. The result does not depend on any
     /// session settings.
     pub fn new(table: &TableInfo, text: &str, owner: ExprOwner<'_>) -> Result<Self> {
-        TableExpr::read_by(ReferencingObject::PUBLIC, table, text, owner)
+        TableExpr::for_reader(ReferencingObject::PUBLIC, table, text, owner)
     }
 
     /// Compiles the stored expression of a generated column, CHECK constraint or index in any schema state.
     /// While a column has both an old and a new version, a public object reads the old one, and an object
     /// that is being added or dropped reads the version that is added or dropped with it.
-    pub(crate) fn read_by(
+    pub(crate) fn for_reader(
         reader: ReferencingObject,
         table: &TableInfo,
         text: &str,
@@ -221,40 +222,40 @@ impl TableExpr {
             _ => (build(&tree)?, None),
         };
         let mut reads = Vec::new();
-        columns_read(&expr, &mut reads);
+        collect_column_reads(&expr, &mut reads);
         Ok(TableExpr { expr, reads, array })
     }
 
     /// Compiles a new expression and validates that it may be stored in a table definition.
     pub fn define(table: &TableInfo, text: &str, owner: ExprOwner<'_>) -> Result<Self> {
-        let made = TableExpr::new(table, text, owner)?;
-        if made.array.is_some() && !matches!(owner, ExprOwner::Index(_)) {
+        let compiled = TableExpr::new(table, text, owner)?;
+        if compiled.array.is_some() && !matches!(owner, ExprOwner::Index(_)) {
             return Err(Error::array_outside_index());
         }
         let allowed = match owner {
-            ExprOwner::Default(_) => &IN_DEFAULTS[..],
+            ExprOwner::Default(_) => &FUNCTIONS_ALLOWED_IN_DEFAULTS[..],
             _ => &[],
         };
-        if let Some(function) = made.expr.depends_on_session(allowed) {
-            return Err(owner.refuse(function));
+        if let Some(function) = compiled.expr.depends_on_session(allowed) {
+            return Err(owner.disallowed_function_error(function));
         }
-        let is_automatic = |at: &usize| {
+        let is_auto_increment = |at: &usize| {
             table.columns[*at]
                 .field_type
                 .flags
                 .has(FieldFlags::AUTO_INCREMENT)
         };
-        if made.reads.iter().any(is_automatic) {
+        if compiled.reads.iter().any(is_auto_increment) {
             return Err(match owner {
                 ExprOwner::Column(name) | ExprOwner::Index(name) => {
                     Error::generated_reads_auto_increment(name)
                 }
                 ExprOwner::Default(name) => Error::default_reads_auto_increment(name),
                 ExprOwner::Check(name) => Error::check_reads_auto_increment(name),
-                ExprOwner::Partitions => return Ok(made),
+                ExprOwner::Partitions => return Ok(compiled),
             });
         }
-        Ok(made)
+        Ok(compiled)
     }
 
     /// Returns whether the expression is a bare column reference.
@@ -274,7 +275,7 @@ fn cast(x: &Ast, target: &CastType) -> Ast {
 
 /// Returns the array type for the given element type. String elements use the binary collation.
 fn array_type(mut element: FieldType) -> Result<FieldType> {
-    let refused = match element.tp {
+    let unsupported = match element.tp {
         TypeCode::Json => "JSON",
         TypeCode::Float => "FLOAT",
         TypeCode::Double => "DOUBLE",
@@ -282,9 +283,9 @@ fn array_type(mut element: FieldType) -> Result<FieldType> {
         _ if element.is_string() && !(0..=MAX_ELEMENT_CHARS).contains(&element.flen) => "char/binary BLOBs",
         _ => "",
     };
-    if !refused.is_empty() {
+    if !unsupported.is_empty() {
         return Err(Error::not_supported_yet(format!(
-            "CAST-ing data to array of {refused}"
+            "CAST-ing data to array of {unsupported}"
         )));
     }
     element.collation = Collation::BINARY;
@@ -292,13 +293,13 @@ fn array_type(mut element: FieldType) -> Result<FieldType> {
     Ok(element)
 }
 
-fn columns_read(expr: &Expr, found: &mut Vec<usize>) {
+fn collect_column_reads(expr: &Expr, found: &mut Vec<usize>) {
     if let Op::Column { slot, .. } = &expr.op
         && !found.contains(slot)
     {
         found.push(*slot);
     }
-    expr.args.iter().for_each(|arg| columns_read(arg, found));
+    expr.args.iter().for_each(|arg| collect_column_reads(arg, found));
 }
 
 #[cfg(test)]
@@ -313,8 +314,8 @@ fn expressions_of_older_tables_keep_their_latin1_order() {
                 ilmenite_byte_order,
                 ..TableInfo::default()
             };
-            let made = TableExpr::new(&table, text, ExprOwner::Check("c")).unwrap();
-            let holds = made
+            let compiled = TableExpr::new(&table, text, ExprOwner::Check("c")).unwrap();
+            let holds = compiled
                 .expr
                 .eval_bool(&[], &ilmenite_expr::EvalContext::for_tables());
             assert_eq!(holds.unwrap(), Some(ilmenite_byte_order), "{text}");

@@ -72,13 +72,13 @@ pub fn check_partitions(table: &TableInfo) -> Result<()> {
         true => check_columns(table, partition)?,
         false => check_expression(table, partition)?,
     }
-    let made = Partitioner::new(table, partition).map_err(|error| match error {
+    let partitioner = Partitioner::new(table, partition).map_err(|error| match error {
         // A partition value does not fit the type of its column.
         Error::Value(_) => SqlError::partition_constant_out_of_domain().into(),
         other => other,
     })?;
-    check_places(&made)?;
-    check_keys(table, made.columns())
+    check_mapping(&partitioner)?;
+    check_keys(table, partitioner.columns())
 }
 
 fn check_definitions(partition: &PartitionInfo) -> Result<()> {
@@ -86,9 +86,9 @@ fn check_definitions(partition: &PartitionInfo) -> Result<()> {
         return Err(SqlError::too_many_partitions().into());
     }
     let mut names = HashSet::new();
-    for one in &partition.definitions {
-        if !names.insert(&one.name.lower) {
-            return Err(SqlError::duplicate_partition(&one.name).into());
+    for definition in &partition.definitions {
+        if !names.insert(&definition.name.lower) {
+            return Err(SqlError::duplicate_partition(&definition.name).into());
         }
     }
     Ok(())
@@ -110,7 +110,7 @@ fn check_columns(table: &TableInfo, partition: &PartitionInfo) -> Result<()> {
         if ty.is_blob() || ty.tp == TypeCode::Json {
             return Err(SqlError::partition_by_blob().into());
         }
-        if partition.kind != PartitionKind::Key && !may_be_listed(ty) {
+        if partition.kind != PartitionKind::Key && !is_allowed_in_column_list(ty) {
             return Err(SqlError::partition_field_type(name).into());
         }
     }
@@ -118,29 +118,29 @@ fn check_columns(table: &TableInfo, partition: &PartitionInfo) -> Result<()> {
 }
 
 /// Returns whether a column of this type may be used in RANGE COLUMNS or LIST COLUMNS partitioning.
-pub fn may_be_listed(ty: &FieldType) -> bool {
-    let of_time = matches!(ty.tp, TypeCode::Date | TypeCode::DateTime | TypeCode::Duration);
-    ty.is_integer() || ty.is_string() || of_time
+pub fn is_allowed_in_column_list(ty: &FieldType) -> bool {
+    let is_temporal = matches!(ty.tp, TypeCode::Date | TypeCode::DateTime | TypeCode::Duration);
+    ty.is_integer() || ty.is_string() || is_temporal
 }
 
 fn check_expression(table: &TableInfo, partition: &PartitionInfo) -> Result<()> {
     let tree = ilmenite_parser::parse_expression(&partition.expression)?;
     check_calls(&tree)?;
-    let made = TableExpr::new(table, &partition.expression, ExprOwner::Partitions)?;
-    if made.reads.is_empty() || made.expr.depends_on_session(&["UNIX_TIMESTAMP"]).is_some() {
+    let compiled = TableExpr::new(table, &partition.expression, ExprOwner::Partitions)?;
+    if compiled.reads.is_empty() || compiled.expr.depends_on_session(&["UNIX_TIMESTAMP"]).is_some() {
         return Err(SqlError::partition_function_varies().into());
     }
-    let ty = made.expr.field_type();
-    if made.is_column() {
+    let ty = compiled.expr.field_type();
+    if compiled.is_column() {
         return match ty.is_integer() || ty.tp == TypeCode::Year {
             true => Ok(()),
-            false => Err(SqlError::partition_field_type(&table.columns[made.reads[0]].name).into()),
+            false => Err(SqlError::partition_field_type(&table.columns[compiled.reads[0]].name).into()),
         };
     }
     // The result must not depend on the time zone. A TIMESTAMP may therefore appear only inside
     // `UNIX_TIMESTAMP`, and a DATETIME only outside it.
     let text = partition.expression.to_lowercase();
-    for at in &made.reads {
+    for at in &compiled.reads {
         let column = &table.columns[*at];
         let name = format!("`{}`", column.name.lower.replace('`', "``"));
         let seconds = text.matches(&format!("unix_timestamp({name})")).count();
@@ -152,12 +152,15 @@ fn check_expression(table: &TableInfo, partition: &PartitionInfo) -> Result<()> 
             return Err(SqlError::partition_function_varies().into());
         }
     }
-    let is_whole = ty.is_integer() || (ty.tp == TypeCode::NewDecimal && ty.decimal == 0);
-    if !is_whole {
+    let is_integral = ty.is_integer() || (ty.tp == TypeCode::NewDecimal && ty.decimal == 0);
+    if !is_integral {
         return Err(SqlError::partition_function_type("PARTITION").into());
     }
-    let negative = partition.definitions.iter().any(|one| {
-        let mut values = one.less_than.iter().chain(one.in_values.iter().flatten());
+    let negative = partition.definitions.iter().any(|definition| {
+        let mut values = definition
+            .less_than
+            .iter()
+            .chain(definition.in_values.iter().flatten());
         values.any(|value| value.starts_with('-'))
     });
     match negative && ty.is_unsigned() {
@@ -191,17 +194,17 @@ fn check_calls(tree: &Ast) -> Result<()> {
 }
 
 /// Checks that range bounds are strictly increasing and that no list value appears twice.
-fn check_places(made: &Partitioner) -> Result<()> {
-    match &made.places {
-        PartitionMapping::Ends(ends) => match ends.is_sorted_by(|a, b| a < b) {
+fn check_mapping(partitioner: &Partitioner) -> Result<()> {
+    match &partitioner.mapping {
+        PartitionMapping::RangeBounds(ends) => match ends.is_sorted_by(|a, b| a < b) {
             true => Ok(()),
             false => Err(SqlError::partition_ranges_not_increasing().into()),
         },
-        PartitionMapping::Values(values, _) => match values.is_sorted_by(|a, b| a.0 < b.0) {
+        PartitionMapping::ListValues(values, _) => match values.is_sorted_by(|a, b| a.0 < b.0) {
             true => Ok(()),
             false => Err(SqlError::partition_value_twice().into()),
         },
-        PartitionMapping::Remainders => Ok(()),
+        PartitionMapping::Modulo => Ok(()),
     }
 }
 

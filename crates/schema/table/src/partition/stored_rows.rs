@@ -18,7 +18,7 @@ use crate::generated_columns::RowExtender;
 pub struct StoredRowPartitioner {
     partitioner: Arc<Partitioner>,
     /// The evaluator for partitioning columns that are virtual.
-    extension: RowExtender,
+    extender: RowExtender,
     decoder: RowDecoder,
     values: Vec<Datum>,
     /// A full-width row buffer in which only the partitioning columns are set.
@@ -27,16 +27,16 @@ pub struct StoredRowPartitioner {
 
 impl StoredRowPartitioner {
     /// Returns `None` if the table is not partitioned.
-    pub fn of(table: &TableInfo) -> Result<Option<Self>> {
-        let Some(partitioner) = Partitioner::of(table)? else {
+    pub fn for_table(table: &TableInfo) -> Result<Option<Self>> {
+        let Some(partitioner) = Partitioner::for_table(table)? else {
             return Ok(None);
         };
-        let decide = partitioner.columns();
-        let columns = decide.iter().map(|at| row_column(&table.columns[*at]));
+        let positions = partitioner.columns();
+        let columns = positions.iter().map(|at| row_column(&table.columns[*at]));
         let columns = columns.collect::<Result<Vec<_>>>()?;
         Ok(Some(StoredRowPartitioner {
-            extension: RowExtender::new(table, |column| {
-                column.is_virtual() && decide.contains(&column.offset)
+            extender: RowExtender::new(table, |column| {
+                column.is_virtual() && positions.contains(&column.offset)
             })?,
             decoder: RowDecoder::new(&columns, &handle_layout(table)?)?,
             values: Vec::with_capacity(columns.len()),
@@ -46,18 +46,18 @@ impl StoredRowPartitioner {
     }
 
     /// Returns the id of the row's partition, or `None` if the row fits no partition.
-    pub fn place(&mut self, row: &Bytes, handle: HandleRef<'_>) -> Result<Option<TableId>> {
-        let row = self.extension.extended(row, handle)?;
+    pub fn locate(&mut self, row: &Bytes, handle: HandleRef<'_>) -> Result<Option<TableId>> {
+        let row = self.extender.extended(row, handle)?;
         self.values.clear();
         self.decoder.decode(&row, handle, None, &mut self.values)?;
         for (at, value) in self.partitioner.columns().iter().zip(self.values.drain(..)) {
             self.row[*at] = value;
         }
-        let place = self.partitioner.place(&self.row, None)?;
-        Ok(place.map(|at| self.partitioner.ids()[at]))
+        let position = self.partitioner.locate(&self.row, None)?;
+        Ok(position.map(|at| self.partitioner.ids()[at]))
     }
 
-    /// Formats the partitioning columns of the last row passed to `place`, as `v1-v2`.
+    /// Formats the partitioning columns of the last row passed to `locate`, as `v1-v2`.
     pub fn last_values(&self, table: &TableInfo) -> String {
         let mut text = String::new();
         for at in self.partitioner.columns() {
@@ -68,8 +68,8 @@ impl StoredRowPartitioner {
         text
     }
 
-    /// Returns the error for the last row passed to `place`, which fit no partition.
-    pub fn no_place(&self) -> SqlError {
-        self.partitioner.no_place(&self.row)
+    /// Returns the error for the last row passed to `locate`, which fit no partition.
+    pub fn no_partition_error(&self) -> SqlError {
+        self.partitioner.no_partition_error(&self.row)
     }
 }

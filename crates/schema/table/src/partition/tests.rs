@@ -44,9 +44,9 @@ fn partitioned(kind: PartitionKind, of: &str, values: &[&[&str]]) -> TableInfo {
 }
 
 fn places(table: &TableInfo, values: &[Option<i64>]) -> Vec<Option<usize>> {
-    let partitioner = Partitioner::of(table).unwrap().unwrap();
+    let partitioner = Partitioner::for_table(table).unwrap().unwrap();
     let row = |n: &Option<i64>| [Datum::Null, n.map_or(Datum::Null, Datum::Int)];
-    let place = |n| partitioner.place(&row(n), None).unwrap();
+    let place = |n| partitioner.locate(&row(n), None).unwrap();
     values.iter().map(place).collect()
 }
 
@@ -80,14 +80,14 @@ fn rows_map_to_range_list_and_hash_partitions() {
 fn key_ranges_map_to_range_columns_partitions() {
     let ends: [&[&str]; 3] = [&["1", "5"], &["1", "MAXVALUE"], &["MAXVALUE", "MAXVALUE"]];
     let partitioner = partitioned(PartitionKind::Range, "columns id a", &ends);
-    let partitioner = Partitioner::of(&partitioner).unwrap().unwrap();
+    let partitioner = Partitioner::for_table(&partitioner).unwrap().unwrap();
     let one = [3, 0x80, 0, 0, 0, 0, 0, 0, 1];
     let next = ilmenite_codec::prefix_next(&one);
     assert_eq!(partitioner.within(&one, &next, false), [0, 1]);
     assert_eq!(partitioner.within(&next, &[], false), [2]);
     assert_eq!(partitioner.within(&[], &one, false), [0]);
     let row = |id, a| [Datum::Int(id), Datum::Int(a)];
-    let place = |id, a| partitioner.place(&row(id, a), None).unwrap();
+    let place = |id, a| partitioner.locate(&row(id, a), None).unwrap();
     assert_eq!(
         [place(1, 4), place(1, 5), place(1, i64::MAX), place(2, 0)],
         [Some(0), Some(1), Some(1), Some(2)]
@@ -111,13 +111,13 @@ fn unix_timestamp_partitioning_converts_values_to_utc() {
     );
     table.columns[1].field_type = FieldType::new(TypeCode::Timestamp);
     check_partitions(&table).unwrap();
-    let partitioner = Partitioner::of(&table).unwrap().unwrap();
+    let partitioner = Partitioner::for_table(&table).unwrap().unwrap();
     let ty = &table.columns[1].field_type;
     let time = |text: &str| Datum::parse_default(text, ty, DateFlags::ZEROS).unwrap();
     let row = [Datum::Null, time("2020-01-01 00:30:00")];
     let zone = TimeZone::get("Europe/Berlin").unwrap();
-    assert_eq!(partitioner.place(&row, Some(&zone)).unwrap(), Some(0));
-    assert_eq!(partitioner.place(&row, None).unwrap(), Some(1));
+    assert_eq!(partitioner.locate(&row, Some(&zone)).unwrap(), Some(0));
+    assert_eq!(partitioner.locate(&row, None).unwrap(), Some(1));
 }
 
 #[test]
@@ -125,9 +125,9 @@ fn partition_ids_are_the_physical_table_ids() {
     let table = partitioned(PartitionKind::Hash, "`a`", &[&[], &[]]);
     let ids: Vec<i64> = table.physical_ids().collect();
     assert_eq!(ids, [100, 101]);
-    let partitioner = Partitioner::of(&table).unwrap().unwrap();
+    let partitioner = Partitioner::for_table(&table).unwrap().unwrap();
     assert_eq!(
-        [101, 100, 1].map(|id| partitioner.place_of(id)),
+        [101, 100, 1].map(|id| partitioner.position_of(id)),
         [Some(1), Some(0), None]
     );
     assert_eq!(table.ids_in_keys(), [1, 100, 101]);

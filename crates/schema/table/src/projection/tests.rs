@@ -88,7 +88,7 @@ async fn digests(store: &StoreRef, id: i64, projection: Option<&Projection>) -> 
         options,
         limiter: None,
     };
-    let verified = verification.of_rows(projection, &mut extender, &mut encoders, |_| Ok(()));
+    let verified = verification.digest_expected_entries(projection, &mut extender, &mut encoders, |_| Ok(()));
     (built, verified.await.unwrap()[0])
 }
 

@@ -15,8 +15,10 @@ pub fn lacks_default(column: &ColumnInfo) -> bool {
 
 /// Returns whether the column's default depends on the row, the time or the session.
 pub fn has_row_default(table: &TableInfo, column: &ColumnInfo) -> bool {
-    let is_constant = |made: TableExpr| {
-        made.reads.is_empty() && !made.expr.is_volatile() && made.expr.depends_on_session(&[]).is_none()
+    let is_constant = |compiled: TableExpr| {
+        compiled.reads.is_empty()
+            && !compiled.expr.is_volatile()
+            && compiled.expr.depends_on_session(&[]).is_none()
     };
     let owner = ExprOwner::Default(&column.name.original);
     let text = column.default.as_deref().filter(|_| column.default_is_expr);
@@ -37,7 +39,7 @@ impl RowDefault {
     pub(super) async fn evaluate(&self, row: &[Datum], eval: &EvalContext) -> Result<Datum> {
         let (ty, name) = (&self.column.field_type, &self.column.name.original);
         let expr = match &self.value {
-            Some(made) => &made.as_ref().map_err(Error::clone)?.expr,
+            Some(compiled) => &compiled.as_ref().map_err(Error::clone)?.expr,
             None if lacks_default(&self.column) => return Err(Error::invalid_use_of_null()),
             None if ty.is_not_null() => return Ok(Datum::implicit_default(ty)),
             None => return Ok(Datum::Null),
@@ -54,17 +56,17 @@ impl RowDefault {
 pub(crate) struct RowDefaults(pub(super) Vec<RowDefault>);
 
 impl RowDefaults {
-    pub(crate) fn of(table: &TableInfo) -> Self {
+    pub(crate) fn for_table(table: &TableInfo) -> Self {
         let defaults = table.columns.iter().filter_map(|column| {
-            let kept = table
+            let retained = table
                 .kept_column(column.id)
-                .filter(|kept| !kept.is_converted && !kept.is_pending)?;
+                .filter(|retained| !retained.is_converted && !retained.is_pending)?;
             let text = column.default.as_deref();
             Some(RowDefault {
-                marker: kept.marker?,
+                marker: retained.marker?,
                 column: column.clone(),
                 value: text.map(|text| compile(table, column, text)),
-                is_restored: kept.restored_as.is_some(),
+                is_restored: retained.restored_as.is_some(),
             })
         });
         RowDefaults(defaults.collect())
@@ -96,5 +98,10 @@ fn compile(table: &TableInfo, column: &ColumnInfo, text: &str) -> Result<TableEx
         .columns
         .retain(|column| column.state == SchemaState::Public || !column.is_generated());
     let owner = ExprOwner::Default(&column.name.original);
-    TableExpr::read_by(ReferencingObject::of(column.state), &readable, text, owner)
+    TableExpr::for_reader(
+        ReferencingObject::from_state(column.state),
+        &readable,
+        text,
+        owner,
+    )
 }

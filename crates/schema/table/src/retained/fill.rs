@@ -51,7 +51,7 @@ impl<'t> DefaultFill<'t> {
         Ok(DefaultFill {
             catalog,
             table,
-            defaults: RowDefaults::of(table),
+            defaults: RowDefaults::for_table(table),
             markers: unfilled_markers(table),
             virtual_columns: RowExtender::new(table, |column| column.is_shown() && column.is_virtual())?,
             decoder: RowDecoder::new(&columns, &handle_layout(table)?)?,
@@ -70,7 +70,7 @@ impl<'t> DefaultFill<'t> {
 
     /// Fills the rows that are marked at a new snapshot, and returns whether no marked row is left. Fails
     /// with `LockNotAvailable` after waiting `lock_wait` for one row's lock.
-    pub async fn pass(
+    pub async fn run_pass(
         &mut self,
         lock_wait: Duration,
         is_cancelled: &(dyn Fn() -> bool + Sync),

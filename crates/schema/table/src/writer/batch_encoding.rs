@@ -18,23 +18,23 @@ use crate::retained::RowRestorer;
 /// 32 bits wide.
 const MAX_BATCH_BYTES: usize = 1 << 30;
 /// The maximum number of encoder sets that are cached for reuse by later batches.
-const ENCODERS_KEPT: usize = 16;
+const MAX_CACHED_ENCODERS: usize = 16;
 
 #[derive(Default)]
 pub(super) struct Encoders {
     row: RowWriter,
     indexes: Vec<IndexEncoder>,
-    ties: Vec<IndexEncoder>,
-    extension: RowExtender,
+    foreign_keys: Vec<IndexEncoder>,
+    extender: RowExtender,
     restorer: Option<Box<RowRestorer>>,
     key: Vec<u8>,
     value: Vec<u8>,
     stored: Vec<u8>,
-    tied: [Vec<u8>; 2],
+    foreign_key_buffers: [Vec<u8>; 2],
     /// The old and the new row, with the generated columns that indexes need added.
     extended: [Vec<u8>; 2],
     /// The entries of the old and the new row in one multi-valued or FULLTEXT index.
-    listed: EncodedBatchBuilder,
+    multi_valued_entries: EncodedBatchBuilder,
 }
 
 impl TableWriter {
@@ -42,7 +42,7 @@ impl TableWriter {
         &self,
         changes: &[RowChange<'_>],
         stored: &[Option<Bytes>],
-        places: &BatchPartitions,
+        partitions: &BatchPartitions,
         options: WriteOptions<'_>,
     ) -> Result<EncodedRowBatch> {
         let mut encoders = match self.encoders.lock().pop() {
@@ -55,30 +55,30 @@ impl TableWriter {
                     .collect::<std::result::Result<_, Error>>()?;
                 Encoders {
                     indexes,
-                    ties: self
-                        .ties
+                    foreign_keys: self
+                        .foreign_keys
                         .iter()
                         .map(ForeignKeyLink::encoder)
                         .collect::<Result<_>>()?,
-                    extension: self.extension.clone(),
-                    restorer: RowRestorer::of(&self.table)?,
+                    extender: self.extender.clone(),
+                    restorer: RowRestorer::for_table(&self.table)?,
                     ..Default::default()
                 }
             }
         };
         let mut builder = EncodedBatchBuilder::with_capacity(changes.len() * self.stride());
         for (row, (change, stored)) in changes.iter().zip(stored).enumerate() {
-            if let (Some(types), Some(new)) = (&self.new_types, change.new) {
+            if let (Some(types), Some(new)) = (&self.type_change_validator, change.new) {
                 let old = change.old.and_then(|old| Some((old.handle, stored.as_ref()?)));
                 types.check_written(new.datums, old)?;
             }
             // A row that fits no partition produces no entries.
-            let nothing = RowChange { old: None, new: None };
-            let (change, place) = match places.of(row) {
-                Ok(place) => (change, place),
-                Err(_) => (&nothing, self.table.id),
+            let no_change = RowChange { old: None, new: None };
+            let (change, physical_id) = match partitions.for_row(row) {
+                Ok(physical_id) => (change, physical_id),
+                Err(_) => (&no_change, self.table.id),
             };
-            let at = (row, place);
+            let at = (row, physical_id);
             self.encode_change(at, change, stored.as_ref(), options, &mut encoders, &mut builder)?;
             if builder.bytes() > MAX_BATCH_BYTES {
                 let size = builder.bytes();
@@ -90,18 +90,18 @@ impl TableWriter {
                 return Err(error.into());
             }
         }
-        let mut kept = self.encoders.lock();
-        if kept.len() < ENCODERS_KEPT {
-            kept.push(encoders);
+        let mut cached = self.encoders.lock();
+        if cached.len() < MAX_CACHED_ENCODERS {
+            cached.push(encoders);
         }
         Ok(builder.freeze())
     }
 
-    /// Encodes all entries for one row change into `builder`. `place` is the new row's partition, or the
-    /// table's id if it is not partitioned.
+    /// Encodes all entries for one row change into `builder`. `physical_id` is the new row's partition, or
+    /// the table's id if it is not partitioned.
     fn encode_change(
         &self,
-        (row_at, place): (usize, TableId),
+        (row_at, physical_id): (usize, TableId),
         change: &RowChange<'_>,
         stored: Option<&Bytes>,
         options: WriteOptions<'_>,
@@ -111,32 +111,32 @@ impl TableWriter {
         let Encoders {
             row,
             indexes,
-            ties,
-            extension,
+            foreign_keys,
+            extender,
             restorer,
             key,
             value,
             stored: new_stored,
-            tied,
+            foreign_key_buffers,
             extended: [old_extended, new_extended],
-            listed,
+            multi_valued_entries,
         } = encoders;
-        let old_place = change.old.map_or(place, |old| old.table);
+        let old_physical_id = change.old.map_or(physical_id, |old| old.table);
         let old = change
             .old
             .and_then(|old| stored.map(|stored| (old.handle, &stored[..])));
         match old {
             Some((handle, _)) => {
                 key.clear();
-                encode_record_key(old_place, handle.as_ref(), key);
+                encode_record_key(old_physical_id, handle.as_ref(), key);
                 builder.push(key, &[], true);
             }
-            None => builder.absent(),
+            None => builder.push_absent(),
         }
         new_stored.clear();
         if let Some(new) = change.new {
             key.clear();
-            encode_record_key(place, new.handle.as_ref(), key);
+            encode_record_key(physical_id, new.handle.as_ref(), key);
             let replaced = old.map(|(handle, _)| handle.as_ref()).zip(stored);
             self.codec
                 .encode_row(new.datums, replaced, options.zone, row, new_stored)?;
@@ -145,13 +145,13 @@ impl TableWriter {
             }
             builder.push(key, new_stored, true);
         } else {
-            builder.absent();
+            builder.push_absent();
         }
         let mut extend = |side, out| match side {
             Some((handle, stored)) => {
                 let handle: &Handle = handle;
-                let stored = extension.extend(stored, handle.as_ref(), out)?;
-                Ok(Some((handle, stored, extension.left_out())))
+                let stored = extender.extend(stored, handle.as_ref(), out)?;
+                Ok(Some((handle, stored, extender.excluded_indexes())))
             }
             None => Ok::<_, Error>(None),
         };
@@ -159,22 +159,22 @@ impl TableWriter {
         let new = extend(change.new.map(|new| (new.handle, &new_stored[..])), new_extended)?;
         for (at, (index, encoder)) in self.indexes.iter().zip(indexes).enumerate() {
             let sides = [old, new.filter(|_| index.writes)]
-                .map(|side| side.filter(|(_, _, left_out)| !left_out.contains(at)));
-            let tables = [old_place, place];
+                .map(|side| side.filter(|(_, _, excluded)| !excluded.contains(at)));
+            let tables = [old_physical_id, physical_id];
             if index.multi_valued {
                 let sides = sides.map(|side| side.map(|(handle, stored, _)| (handle, stored)));
-                push_all(
+                push_multi_valued_entries(
                     sides,
                     tables,
                     (row_at, at),
                     encoder,
                     [key, value],
-                    [listed, builder],
+                    [multi_valued_entries, builder],
                 )?;
             }
             for (side, table) in sides.into_iter().zip(tables) {
                 let Some((handle, stored, _)) = side.filter(|_| !index.multi_valued) else {
-                    builder.absent();
+                    builder.push_absent();
                     continue;
                 };
                 if self.partitioner.is_some() {
@@ -187,25 +187,25 @@ impl TableWriter {
             }
         }
         let [old, new] = [old, new].map(|side| side.map(|(handle, row, _)| (handle.as_ref(), row)));
-        for (tie, encoder) in self.ties.iter().zip(ties) {
+        for (link, encoder) in self.foreign_keys.iter().zip(foreign_keys) {
             match options.foreign_keys {
-                true => tie.push(old, new, encoder, tied, builder)?,
-                false => builder.absent(),
+                true => link.push(old, new, encoder, foreign_key_buffers, builder)?,
+                false => builder.push_absent(),
             }
         }
         Ok(())
     }
 }
 
-/// Adds the old and new entries of a row in a multi-valued or FULLTEXT index to `builder`. `listed` is a
-/// scratch buffer.
-fn push_all(
+/// Adds the old and new entries of a row in a multi-valued or FULLTEXT index to `builder`.
+/// `multi_valued_entries` is a scratch buffer.
+fn push_multi_valued_entries(
     sides: [Option<(&Handle, &[u8])>; 2],
     tables: [TableId; 2],
     (row, index): (usize, usize),
     encoder: &mut IndexEncoder,
     [key, value]: [&mut Vec<u8>; 2],
-    [listed, builder]: [&mut EncodedBatchBuilder; 2],
+    [multi_valued_entries, builder]: [&mut EncodedBatchBuilder; 2],
 ) -> Result<()> {
     // An update of other columns leaves the entries as they are, so they need not be derived again.
     if let [Some((old_handle, old)), Some((new_handle, new))] = sides
@@ -218,13 +218,13 @@ fn push_all(
     for ((side, table), count) in sides.into_iter().zip(tables).zip(&mut counts) {
         let Some((handle, stored)) = side else { continue };
         encoder.set_table(table);
-        let mut of_row = encoder.entries(stored, handle.as_ref())?;
-        while let Some(distinct) = of_row.next(key, value)? {
-            listed.push(key, value, distinct);
+        let mut row_entries = encoder.entries(stored, handle.as_ref())?;
+        while let Some(distinct) = row_entries.next(key, value)? {
+            multi_valued_entries.push(key, value, distinct);
             *count += 1;
         }
     }
-    builder.push_pairs(row, index, listed, counts[0]);
-    listed.clear();
+    builder.push_pairs(row, index, multi_valued_entries, counts[0]);
+    multi_valued_entries.clear();
     Ok(())
 }

@@ -20,7 +20,7 @@ struct BatchWriter<'b> {
     writer: &'b TableWriter,
     changes: &'b [RowChange<'b>],
     stored: Vec<Option<Bytes>>,
-    places: BatchPartitions,
+    partitions: BatchPartitions,
     encoded: EncodedRowBatch,
     current: CurrentKeyValues,
     options: WriteOptions<'b>,
@@ -36,7 +36,7 @@ impl TableWriter {
         options: WriteOptions<'_>,
         outcomes: &mut Vec<RowOutcome>,
     ) -> Result<bool> {
-        if self.building {
+        if self.may_have_backfill {
             txn.keep_in_memory();
         }
         if self.table.ends_with_transaction {
@@ -44,8 +44,8 @@ impl TableWriter {
             txn.keep_private(KeyRange::new(start, end));
         }
         let stored = self.old_rows(txn, changes, options).await?;
-        let encode = |places| Ok((self.encode(changes, &stored, &places, options)?, places));
-        let (encoded, places) = match self.places(changes, options).and_then(encode) {
+        let encode = |partitions| Ok((self.encode(changes, &stored, &partitions, options)?, partitions));
+        let (encoded, partitions) = match self.route_rows(changes, options).and_then(encode) {
             Err(_) if changes.len() > 1 => return Ok(false),
             encoded => encoded?,
         };
@@ -64,24 +64,24 @@ impl TableWriter {
             writer: self,
             changes,
             stored,
-            places,
+            partitions,
             encoded,
             current,
             options,
         };
         let may_split = changes.len() > 1 && txn.mode() == TxnMode::Pessimistic;
         let wait = if may_split { Duration::ZERO } else { options.wait };
-        let others = match batch.lock_parents_and_entries(txn, wait).await {
+        let lookups = match batch.lock_parents_and_entries(txn, wait).await {
             Err(Error::Store(store::Error::LockNotAvailable { .. })) if may_split => {
                 txn.locker()
                     .unlock(&[batch.current.acquired, batch.current.shared].concat())
                     .await?;
                 return Ok(false);
             }
-            others => others?,
+            lookups => lookups?,
         };
         let first = outcomes.len();
-        let written = batch.write(txn, &others, outcomes);
+        let written = batch.write(txn, &lookups, outcomes);
         if let Err(Error::Store(store::Error::WriteConflict { key, .. })) = &written
             && txn.mode() == TxnMode::Pessimistic
         {
@@ -101,32 +101,33 @@ impl TableWriter {
 }
 
 impl BatchWriter<'_> {
-    fn row(&self, row: usize, place: TableId) -> RowChangeWriter<'_> {
+    fn row(&self, row: usize, physical_id: TableId) -> RowChangeWriter<'_> {
         let stride = self.writer.stride();
         RowChangeWriter {
             writer: self.writer,
             encoded: &self.encoded,
             current: &self.current,
             entries: &self.encoded.entries()[row * stride..][..stride],
-            pairs: self.encoded.pairs_of(row),
+            pairs: self.encoded.pairs_for_row(row),
             change: &self.changes[row],
-            place,
+            physical_id,
         }
     }
 
     /// Iterates over the rows that fit a partition, with their positions.
     fn placed_rows(&self) -> impl Iterator<Item = (usize, RowChangeWriter<'_>)> {
-        (0..self.changes.len()).filter_map(|row| Some((row, self.row(row, self.places.of(row).ok()?))))
+        (0..self.changes.len())
+            .filter_map(|row| Some((row, self.row(row, self.partitions.for_row(row).ok()?))))
     }
 
     /// Returns the positions of the rows that are duplicates regardless of the outcomes of earlier rows.
     fn certain_duplicates(&self, txn: &Transaction) -> Result<Vec<usize>> {
         let mut duplicates = Vec::new();
         if self.current.values.iter().any(Option::is_some) {
-            for (row, pass) in self.placed_rows() {
-                duplicates.extend(pass.find_duplicate(txn)?.map(|_| row));
+            for (row, row_writer) in self.placed_rows() {
+                duplicates.extend(row_writer.find_duplicate(txn)?.map(|_| row));
                 // An update or deletion can free a key for the later rows.
-                if pass.change.old.is_some() {
+                if row_writer.change.old.is_some() {
                     break;
                 }
             }
@@ -137,14 +138,14 @@ impl BatchWriter<'_> {
     /// Returns the keys because of which rows were refused as duplicates.
     fn violated_keys(&self, outcomes: &[RowOutcome]) -> Vec<Bytes> {
         let mut keys = Vec::new();
-        for (row, pass) in self.placed_rows() {
+        for (row, row_writer) in self.placed_rows() {
             match outcomes.get(row) {
                 Some(RowOutcome::Duplicate { index: None, .. }) => {
-                    keys.push(self.encoded.key_bytes(&pass.entries[1]))
+                    keys.push(self.encoded.key_bytes(&row_writer.entries[1]))
                 }
                 Some(RowOutcome::Duplicate { index: Some(id), .. }) => {
-                    let entries = pass
-                        .of_indexes()
+                    let entries = row_writer
+                        .index_entries()
                         .filter(|(index, _, new)| index.id == *id && new.present);
                     keys.extend(entries.map(|(_, _, new)| self.encoded.key_bytes(new)));
                 }
@@ -164,17 +165,20 @@ impl BatchWriter<'_> {
             self.certain_duplicates(txn)?,
             WriteOptions { wait, ..self.options },
         );
-        let others = self
+        let lookups = self
             .writer
             .probe_related_tables(txn, &self.encoded, &duplicates, options)
             .await?;
         let mut keys = Vec::new();
         if txn.mode() == TxnMode::Pessimistic {
-            for (row, pass) in self.placed_rows() {
+            for (row, row_writer) in self.placed_rows() {
                 let is_refused = duplicates.binary_search(&row).is_ok()
-                    || (row == 0 && pass.find_foreign_key_violation(txn, &others, 0, false).is_some());
+                    || (row == 0
+                        && row_writer
+                            .find_foreign_key_violation(txn, &lookups, 0, false)
+                            .is_some());
                 if !is_refused {
-                    pass.add_blind_writes(&mut keys);
+                    row_writer.add_blind_writes(&mut keys);
                 }
             }
         }
@@ -185,14 +189,14 @@ impl BatchWriter<'_> {
             txn.note_write_locks(locked.acquired.iter());
             self.current.acquired.extend(locked.acquired);
         }
-        Ok(others)
+        Ok(lookups)
     }
 
     /// Checks and writes the rows in order, and returns how many were written.
     fn write(
         &self,
         txn: &mut Transaction,
-        others: &ForeignKeyLookups,
+        lookups: &ForeignKeyLookups,
         outcomes: &mut Vec<RowOutcome>,
     ) -> Result<usize> {
         let (mut written, mut copier, mut note) = (0, self.writer.copier()?, Vec::new());
@@ -204,27 +208,29 @@ impl BatchWriter<'_> {
                 outcomes.push(RowOutcome::Missing);
                 continue;
             }
-            let pass = match self.places.of(row) {
-                Ok(place) => self.row(row, place),
+            let row_writer = match self.partitions.for_row(row) {
+                Ok(physical_id) => self.row(row, physical_id),
                 Err(error) => {
                     outcomes.push(RowOutcome::Misplaced(error.clone()));
                     continue;
                 }
             };
-            pass.check_unchanged(txn, stored.as_ref())?;
-            let (duplicate, first) = (pass.find_duplicate(txn)?, row * self.writer.stride());
-            if let Some(refused) = pass
-                .find_foreign_key_violation(txn, others, first, duplicate.is_some())
+            row_writer.check_unchanged(txn, stored.as_ref())?;
+            let (duplicate, first) = (row_writer.find_duplicate(txn)?, row * self.writer.stride());
+            if let Some(refused) = row_writer
+                .find_foreign_key_violation(txn, lookups, first, duplicate.is_some())
                 .or(duplicate)
             {
                 outcomes.push(refused);
                 continue;
             }
-            pass.write(txn, &mut note)?;
+            row_writer.write(txn, &mut note)?;
             if let Some(copier) = &mut copier {
                 let old = change.old.zip(stored.as_ref());
                 let old = old.map(|(old, row)| (old.table, old.handle, row));
-                let new = change.new.map(|new| (pass.place, new.handle, pass.new_row()));
+                let new = change
+                    .new
+                    .map(|new| (row_writer.physical_id, new.handle, row_writer.new_row()));
                 self.writer.copy(txn, copier, old, new)?;
             }
             written += 1;

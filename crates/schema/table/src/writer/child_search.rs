@@ -29,7 +29,7 @@ impl<'w> ChildRowSearch<'w> {
     /// Prepares the search for the foreign key at position `at` of the parent's `referred_by`.
     pub fn new(parent: &'w TableWriter, at: usize, child: &TableInfo) -> Result<Self> {
         let mut links = parent
-            .ties
+            .foreign_keys
             .iter()
             .filter(|link| link.side != ForeignKeySide::Child);
         let missing = || {
@@ -67,7 +67,7 @@ impl<'w> ChildRowSearch<'w> {
     ) -> Result<ChildRowKeys<'_>> {
         let mut prefix = Vec::new();
         self.encoder.encode_values(key, None, &mut prefix)?;
-        self.link.turn(&mut prefix);
+        self.link.to_lookup_key(&mut prefix);
         let mut options = ScanOptions {
             key_only: self.index.is_none(),
             batch_bytes: SCAN_BYTES,

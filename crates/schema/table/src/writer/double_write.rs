@@ -12,12 +12,12 @@ use crate::repartition_copier::RepartitionCopier;
 impl TableWriter {
     /// Returns a copier for double writes, or `None` if the table is not being repartitioned.
     pub(super) fn copier(&self) -> Result<Option<RepartitionCopier>> {
-        if self.copies.is_none() {
+        if self.double_write_inserts.is_none() {
             return Ok(None);
         }
         match self.copiers.lock().pop() {
             Some(copier) => Ok(Some(copier)),
-            None => RepartitionCopier::of(&self.table),
+            None => RepartitionCopier::for_repartitioning(&self.table),
         }
     }
 
@@ -39,7 +39,7 @@ impl TableWriter {
             txn.delete(Bytes::copy_from_slice(key), Check::None)?;
         }
         pairs.clear();
-        if let Some((from, handle, row)) = new.filter(|_| self.copies == Some(true)) {
+        if let Some((from, handle, row)) = new.filter(|_| self.double_write_inserts == Some(true)) {
             copier.copy(from, &row, handle.as_ref(), &mut pairs)?;
         }
         for (key, value) in pairs.iter() {

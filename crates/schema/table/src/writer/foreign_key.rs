@@ -18,7 +18,7 @@ use ilmenite_codec::{HandleRef, IndexColumn, IndexEncoder, IndexLayout};
 use ilmenite_store::{GapWait, KeyRange, LockKind, RangeLockRequest, ScanOptions, Timestamp, Transaction};
 use ilmenite_types::FieldType;
 
-use super::locking::{CurrentKeyValues, unless_busy};
+use super::locking::{CurrentKeyValues, none_if_busy};
 use super::{RowChangeWriter, TableWriter};
 use crate::batch::{BatchEntry, EncodedBatchBuilder, EncodedRowBatch};
 use crate::change::{RowChange, RowOutcome, WriteOptions};
@@ -26,7 +26,7 @@ use crate::encoding::{handle_layout, missing_value};
 use crate::error::{Error, Result};
 
 /// An index id that no real index has. Keys under this id are used only to lock foreign key values.
-const VALUES: i64 = 0;
+const PLACEHOLDER_INDEX_ID: i64 = 0;
 
 /// A foreign key, seen from the table that is being written.
 pub(crate) struct ForeignKeyLink {
@@ -51,31 +51,37 @@ impl ForeignKeyLink {
     /// Returns all foreign keys in which the table is the child or the parent.
     pub(crate) fn all(table: &TableInfo) -> Result<Vec<ForeignKeyLink>> {
         let keys = &table.foreign_keys;
-        let mut ties = Vec::with_capacity(keys.own.len() + keys.referred_by.len());
+        let mut links = Vec::with_capacity(keys.own.len() + keys.referred_by.len());
         for key in keys.own.iter().filter(|key| key.state.writes()) {
             let columns = key.columns_in(table).unwrap_or_default();
             let columns: Vec<ColumnId> = columns.iter().map(|column| column.id).collect();
             let other = key.parent_key();
-            ties.push(ForeignKeyLink {
+            links.push(ForeignKeyLink {
                 side: ForeignKeySide::Child,
                 foreign_key: key.id,
                 other,
                 layout: foreign_key_layout(table, &columns, &key.parent_types, other.table)?,
             });
         }
-        for referral in &keys.referred_by {
-            ties.push(ForeignKeyLink {
+        for back_reference in &keys.referred_by {
+            links.push(ForeignKeyLink {
                 side: ForeignKeySide::Parent {
-                    deletes: !referral.on_delete.changes_rows(),
+                    deletes: !back_reference.on_delete.changes_rows(),
                     // As in InnoDB, a cascading update of the same table is treated as RESTRICT.
-                    updates: !referral.on_update.changes_rows() || referral.child.table == table.id,
+                    updates: !back_reference.on_update.changes_rows()
+                        || back_reference.child.table == table.id,
                 },
-                foreign_key: referral.foreign_key,
-                other: referral.child,
-                layout: foreign_key_layout(table, &referral.columns, &referral.child_types, table.id)?,
+                foreign_key: back_reference.foreign_key,
+                other: back_reference.child,
+                layout: foreign_key_layout(
+                    table,
+                    &back_reference.columns,
+                    &back_reference.child_types,
+                    table.id,
+                )?,
             });
         }
-        Ok(ties)
+        Ok(links)
     }
 
     pub(crate) fn encoder(&self) -> Result<IndexEncoder> {
@@ -84,10 +90,10 @@ impl ForeignKeyLink {
 
     /// Converts a key of foreign key values, in place, to the key or key prefix of the matching rows or index
     /// entries in the other table.
-    pub(super) fn turn(&self, key: &mut Vec<u8>) {
+    pub(super) fn to_lookup_key(&self, key: &mut Vec<u8>) {
         let index = match self.other.path {
             KeyPath::Unique(index) | KeyPath::Index(index) => index,
-            _ => VALUES,
+            _ => PLACEHOLDER_INDEX_ID,
         };
         key[..INDEX_PREFIX_LEN].copy_from_slice(&index_prefix(self.other.table, index));
         match self.other.path {
@@ -116,32 +122,32 @@ impl ForeignKeyLink {
         keys: &mut [Vec<u8>; 2],
         builder: &mut EncodedBatchBuilder,
     ) -> Result<()> {
-        let (comes, goes) = match self.side {
+        let (checked_row, other_row) = match self.side {
             ForeignKeySide::Child => (new, old),
             ForeignKeySide::Parent { .. } => (old, new),
         };
-        let Some((handle, stored)) = comes else {
-            builder.absent();
+        let Some((handle, stored)) = checked_row else {
+            builder.push_absent();
             return Ok(());
         };
         let [key, other] = keys;
         key.clear();
         other.clear();
         // A key that contains a NULL references nothing and cannot be referenced.
-        let refers = encoder.encode_row_key(stored, handle, key)?;
-        let stays = match goes {
-            Some((handle, stored)) if refers => {
+        let has_key = encoder.encode_row_key(stored, handle, key)?;
+        let is_unchanged = match other_row {
+            Some((handle, stored)) if has_key => {
                 encoder.encode_row_key(stored, handle, other)? && key == other
             }
             _ => false,
         };
-        if !refers || stays {
-            builder.absent();
+        if !has_key || is_unchanged {
+            builder.push_absent();
             return Ok(());
         }
         other.clear();
         other.extend_from_slice(key);
-        self.turn(other);
+        self.to_lookup_key(other);
         match self.is_exact() {
             true => builder.push(other, &[], true),
             false => builder.push(key, other, false),
@@ -185,7 +191,7 @@ pub fn foreign_key_layout(
     };
     Ok(IndexLayout {
         table_id: parent,
-        index_id: VALUES,
+        index_id: PLACEHOLDER_INDEX_ID,
         unique: true,
         columns: columns.iter().enumerate().map(column).collect::<Result<_>>()?,
         handle: handle_layout(table)?,
@@ -199,10 +205,11 @@ impl TableWriter {
     /// that the changes must be applied one at a time. Inserts that reference a complete unique key can stay
     /// batched, because their point lookups see earlier rows in the transaction's write buffer.
     pub(super) fn foreign_keys_need_row_order(&self, changes: &[RowChange<'_>]) -> bool {
-        let to_itself = |tie: &&ForeignKeyLink| tie.other.table == self.table.id;
-        let mut own = self.ties.iter().filter(to_itself);
-        own.any(|tie| {
-            (tie.side == ForeignKeySide::Child && !tie.is_exact()) || changes.iter().any(|c| c.old.is_some())
+        let is_self_reference = |link: &&ForeignKeyLink| link.other.table == self.table.id;
+        let mut own = self.foreign_keys.iter().filter(is_self_reference);
+        own.any(|link| {
+            (link.side == ForeignKeySide::Child && !link.is_exact())
+                || changes.iter().any(|c| c.old.is_some())
         })
     }
 
@@ -216,9 +223,9 @@ impl TableWriter {
         duplicates: &[usize],
         options: WriteOptions<'_>,
     ) -> Result<ForeignKeyLookups> {
-        let mut others = ForeignKeyLookups::default();
-        if self.ties.is_empty() || !options.foreign_keys {
-            return Ok(others);
+        let mut lookups = ForeignKeyLookups::default();
+        if self.foreign_keys.is_empty() || !options.foreign_keys {
+            return Ok(lookups);
         }
         let (stride, own) = (self.stride(), self.own_entries());
         let (mut keys, mut ranges) = (Vec::new(), Vec::new());
@@ -226,15 +233,15 @@ impl TableWriter {
             if at % stride < own || !entry.present {
                 continue;
             }
-            let tie = &self.ties[at % stride - own];
-            if tie.side == ForeignKeySide::Child {
+            let link = &self.foreign_keys[at % stride - own];
+            if link.side == ForeignKeySide::Child {
                 if duplicates.binary_search(&(at / stride)).is_ok() {
                     continue;
                 }
                 keys.push(encoded.key_bytes(entry));
             }
             let deleted = !encoded.entries()[at - at % stride + 1].present;
-            if !entry.distinct && (tie.side == ForeignKeySide::Child || tie.forbids(deleted)) {
+            if !entry.distinct && (link.side == ForeignKeySide::Child || link.forbids(deleted)) {
                 ranges.push((at, *entry));
             }
         }
@@ -242,19 +249,19 @@ impl TableWriter {
         keys.dedup();
         if !keys.is_empty() {
             let values = lock_parents(txn, &keys, options).await?;
-            others.rows = CurrentKeyValues {
+            lookups.rows = CurrentKeyValues {
                 keys,
                 values,
                 ..CurrentKeyValues::default()
             };
         }
-        others.found = self.find(txn, encoded, &ranges).await?;
-        Ok(others)
+        lookups.found = self.find_prefix_matches(txn, encoded, &ranges).await?;
+        Ok(lookups)
     }
 
     /// Returns the positions of the entries whose value is a prefix of an existing key. Reads the latest
     /// committed data together with the transaction's own writes.
-    async fn find(
+    async fn find_prefix_matches(
         &self,
         txn: &Transaction,
         encoded: &EncodedRowBatch,
@@ -268,19 +275,19 @@ impl TableWriter {
         let mut found = Vec::new();
         let mut batch = ilmenite_store::KvBatch::new();
         for (at, entry) in entries {
-            let begins: Bytes = encoded.value_bytes(entry);
+            let prefix: Bytes = encoded.value_bytes(entry);
             // In a table that references itself, the key that the change removes from the row is still in the
             // store, but it cannot be the row's parent.
-            let is_child = self.ties[at % stride - own].side == ForeignKeySide::Child;
+            let is_child = self.foreign_keys[at % stride - own].side == ForeignKeySide::Child;
             let old_entries = encoded.entries()[at - at % stride..][..own].iter().step_by(2);
             let mut old_keys = old_entries.filter(|old| old.present).map(|old| encoded.key(old));
-            let removed = old_keys.find(|key| is_child && key.starts_with(&begins));
+            let removed = old_keys.find(|key| is_child && key.starts_with(&prefix));
             let options = ScanOptions {
                 key_only: true,
                 limit: if removed.is_some() { 2 } else { 1 },
                 ..ScanOptions::default()
             };
-            let mut scan = txn.scan_at(KeyRange::prefix(&begins), ts, options)?;
+            let mut scan = txn.scan_at(KeyRange::prefix(&prefix), ts, options)?;
             while scan.next_batch(&mut batch).await? {
                 if batch.iter().any(|(key, _)| Some(key) != removed) {
                     found.push(*at);
@@ -300,7 +307,7 @@ async fn lock_parents(
 ) -> Result<Vec<Option<Bytes>>> {
     let lock = |wait| txn.lock_as(LockKind::Shared, keys.to_vec(), options.for_update_ts, wait);
     if txn.store().has_range_locks() && !options.wait.is_zero() {
-        if let Some(locked) = unless_busy(lock(Duration::ZERO).await)? {
+        if let Some(locked) = none_if_busy(lock(Duration::ZERO).await)? {
             return Ok(locked.values);
         }
         // Another transaction's lock on the gap of a missing parent blocks a key lock, but not a range lock.
@@ -337,49 +344,55 @@ impl RowChangeWriter<'_> {
     pub(super) fn find_foreign_key_violation(
         &self,
         txn: &Transaction,
-        others: &ForeignKeyLookups,
+        lookups: &ForeignKeyLookups,
         first: usize,
         is_duplicate: bool,
     ) -> Option<RowOutcome> {
         let own = self.writer.own_entries();
-        let (own_entries, tied) = self.entries.split_at(own);
-        for (at, (tie, entry)) in self.writer.ties.iter().zip(tied).enumerate() {
+        let (own_entries, foreign_key_entries) = self.entries.split_at(own);
+        for (at, (link, entry)) in self
+            .writer
+            .foreign_keys
+            .iter()
+            .zip(foreign_key_entries)
+            .enumerate()
+        {
             // InnoDB finds a duplicate after it has checked the children, but before it checks the parents.
-            if !entry.present || (is_duplicate && tie.side == ForeignKeySide::Child) {
+            if !entry.present || (is_duplicate && link.side == ForeignKeySide::Child) {
                 continue;
             }
-            let found = others.found.binary_search(&(first + own + at)).is_ok();
-            if tie.side != ForeignKeySide::Child {
-                if found && tie.forbids(self.change.new.is_none()) {
+            let found = lookups.found.binary_search(&(first + own + at)).is_ok();
+            if link.side != ForeignKeySide::Child {
+                if found && link.forbids(self.change.new.is_none()) {
                     return Some(RowOutcome::Referenced {
-                        child: tie.other.table,
-                        foreign_key: tie.foreign_key,
+                        child: link.other.table,
+                        foreign_key: link.foreign_key,
                     });
                 }
                 continue;
             }
             let key = self.encoded.key(entry);
-            let is_there = match entry.distinct {
+            let parent_exists = match entry.distinct {
                 false => found,
                 true => match txn.buffered(key) {
                     Some(written) => written.is_some(),
-                    None => others.rows.get(key).is_some(),
+                    None => lookups.rows.get(key).is_some(),
                 },
             };
             // With a self-referencing foreign key, a row may be its own parent, so also compare the
             // referenced key with the row's own keys.
-            let begins = match entry.distinct {
+            let prefix = match entry.distinct {
                 true => key,
                 false => self.encoded.value(entry),
             };
             let is_own = |is_new: bool| {
                 let mut entries = own_entries.iter().skip(usize::from(is_new)).step_by(2);
-                entries.any(|own| own.present && self.encoded.key(own).starts_with(begins))
+                entries.any(|own| own.present && self.encoded.key(own).starts_with(prefix))
             };
             // A row may reference its own new key, but not an old key that this change removes.
-            if (!is_there || (entry.distinct && is_own(false))) && !is_own(true) {
+            if (!parent_exists || (entry.distinct && is_own(false))) && !is_own(true) {
                 return Some(RowOutcome::NoParent {
-                    foreign_key: tie.foreign_key,
+                    foreign_key: link.foreign_key,
                 });
             }
         }

@@ -81,24 +81,24 @@ impl TableWriter {
                     needed.push(NeededKey { key, usage });
                 }
             };
-            let (entries, tied) = entries.split_at(self.own_entries());
+            let (entries, foreign_key_entries) = entries.split_at(self.own_entries());
             let (old_row, new_row) = (&entries[0], &entries[1]);
-            let stays = encoded.same_key(old_row, new_row);
+            let keeps_key = encoded.same_key(old_row, new_row);
             add(old_row, KeyUsage::Changed);
-            for (tie, entry) in self.ties.iter().zip(tied) {
-                if tie.side != ForeignKeySide::Child {
+            for (link, entry) in self.foreign_keys.iter().zip(foreign_key_entries) {
+                if link.side != ForeignKeySide::Child {
                     add(entry, KeyUsage::Referenced);
                 }
             }
             // A generated handle cannot be in use, but it can be in a locked range.
-            if !stays && (old_row.present || !self.generated_handle) {
+            if !keeps_key && (old_row.present || !self.generated_handle) {
                 add(new_row, KeyUsage::Inserted);
-            } else if !stays && mode == TxnMode::Pessimistic {
+            } else if !keeps_key && mode == TxnMode::Pessimistic {
                 add(new_row, KeyUsage::Generated);
             }
-            for (index, old, new) in self.index_entries(entries, encoded.pairs_of(row)) {
+            for (index, old, new) in self.index_entries(entries, encoded.pairs_for_row(row)) {
                 let is_same = index.unique && encoded.same_key(old, new);
-                if !index.unique || (stays && is_same && encoded.value(old) == encoded.value(new)) {
+                if !index.unique || (keeps_key && is_same && encoded.value(old) == encoded.value(new)) {
                     continue;
                 }
                 if old.distinct {
@@ -108,7 +108,7 @@ impl TableWriter {
                 if new.distinct && !is_same {
                     add(
                         new,
-                        if index.global || index.own_only {
+                        if index.global || index.is_pending_unique {
                             KeyUsage::Changed
                         } else {
                             KeyUsage::Inserted
@@ -154,7 +154,9 @@ impl TableWriter {
         read.sort_unstable();
         read.dedup_by(|a, b| a.0 == b.0);
         keys.retain(|key| read.binary_search_by(|(known, _)| known.cmp(key)).is_err());
-        Ok(Some(read_current(txn, keys, options, locks).await?.with(read)))
+        Ok(Some(
+            read_current(txn, keys, options, locks).await?.merged_with(read),
+        ))
     }
 
     /// Adjusts the locks of a batch in which some rows were refused. Of the keys that a refused row would
@@ -169,14 +171,14 @@ impl TableWriter {
     ) -> Result<()> {
         let mut unused = std::mem::take(&mut current.acquired);
         let needed = self.needed_keys(encoded, txn.mode());
-        let kept = sorted_keys(needed.iter().filter(|key| !key.usage.is_new()));
+        let still_needed = sorted_keys(needed.iter().filter(|key| !key.usage.is_new()));
         violated.retain(|key| current.get(key).is_some());
         violated.sort_unstable();
         let is_violated = |key: &Bytes| violated.binary_search(key).is_ok();
         let downgrades = options.duplicates != DuplicateHandling::Change && txn.store().has_shared_locks();
         unused.retain(|key| {
             txn.buffered(key).is_none()
-                && kept.binary_search(key).is_err()
+                && still_needed.binary_search(key).is_err()
                 && (downgrades || !is_violated(key))
         });
         unused.extend(current.shared.into_iter().filter(|key| !is_violated(key)));
@@ -211,7 +213,7 @@ fn sorted_keys<'n>(needed: impl Iterator<Item = &'n NeededKey>) -> Vec<Bytes> {
     keys
 }
 
-pub(super) fn unless_busy(locked: ilmenite_store::Result<LockedKeys>) -> Result<Option<LockedKeys>> {
+pub(super) fn none_if_busy(locked: ilmenite_store::Result<LockedKeys>) -> Result<Option<LockedKeys>> {
     match locked {
         Err(StoreError::LockNotAvailable { .. }) => Ok(None),
         locked => Ok(Some(locked?)),
@@ -229,14 +231,14 @@ async fn lock_without_waiting(
     if options.duplicates == DuplicateHandling::Ignore && needed.iter().all(|key| key.usage.is_new()) {
         (duplicates, keys) = Box::pin(split_by_existence(txn, keys)).await?;
         let locking = txn.lock_as(LockKind::Shared, duplicates.clone(), ts, Duration::ZERO);
-        let Some(locked) = unless_busy(locking.await)? else {
+        let Some(locked) = none_if_busy(locking.await)? else {
             return Ok(None);
         };
         shared = locked;
     }
     if shared.values.iter().all(Option::is_some) {
         let locking = txn.lock_as(LockKind::Exclusive, keys.clone(), ts, Duration::ZERO);
-        if let Some(LockedKeys { values, acquired }) = unless_busy(locking.await)? {
+        if let Some(LockedKeys { values, acquired }) = none_if_busy(locking.await)? {
             let current = CurrentKeyValues {
                 keys,
                 values,
@@ -245,7 +247,7 @@ async fn lock_without_waiting(
             };
             txn.note_write_locks(current.acquired.iter().filter(|key| current.get(key).is_none()));
             return Ok(Some(
-                current.with(duplicates.into_iter().zip(shared.values).collect()),
+                current.merged_with(duplicates.into_iter().zip(shared.values).collect()),
             ));
         }
     }
@@ -294,7 +296,7 @@ async fn lock_in_order(
             break;
         }
     }
-    Ok(current.with(read))
+    Ok(current.merged_with(read))
 }
 
 /// Reads keys, and locks them if `locks` is set. The keys are sorted so that all statements acquire locks in
@@ -337,7 +339,7 @@ pub(super) struct CurrentKeyValues {
 
 impl CurrentKeyValues {
     /// Merges in more keys and values.
-    fn with(self, more: Vec<(Bytes, Option<Bytes>)>) -> CurrentKeyValues {
+    fn merged_with(self, more: Vec<(Bytes, Option<Bytes>)>) -> CurrentKeyValues {
         if more.is_empty() {
             return self;
         }
@@ -355,7 +357,7 @@ impl CurrentKeyValues {
 
 /// Returns the commit-time conflict check for a key. A pessimistic transaction needs none, because it holds
 /// the key's lock.
-pub(super) fn check(txn: &Transaction, absent: bool) -> Check {
+pub(super) fn commit_check(txn: &Transaction, absent: bool) -> Check {
     match (txn.mode(), absent) {
         (TxnMode::Pessimistic, _) => Check::None,
         (TxnMode::Optimistic, true) => Check::MustNotExist,

@@ -26,26 +26,26 @@ pub struct Orphan {
 /// but not yet public.
 pub struct OrphanRowFinder {
     table: TableInfo,
-    ties: Vec<(ForeignKeyLink, IndexEncoder)>,
+    links: Vec<(ForeignKeyLink, IndexEncoder)>,
 }
 
 impl OrphanRowFinder {
     /// Returns a validator for the table's non-public foreign keys or, if `all` is set, for all of them.
     /// Returns `None` if there are none.
-    pub fn of(table: &TableInfo, all: bool) -> Result<Option<Self>> {
-        let is_new = |tie: &ForeignKeyLink| {
-            let key = table.foreign_keys.by_id(tie.foreign_key);
-            tie.side == ForeignKeySide::Child
+    pub fn for_table(table: &TableInfo, all: bool) -> Result<Option<Self>> {
+        let is_new = |link: &ForeignKeyLink| {
+            let key = table.foreign_keys.by_id(link.foreign_key);
+            link.side == ForeignKeySide::Child
                 && key.is_some_and(|key| all || key.state != SchemaState::Public)
         };
-        let mut ties = Vec::new();
-        for tie in ForeignKeyLink::all(table)?.into_iter().filter(is_new) {
-            let encoder = tie.encoder()?;
-            ties.push((tie, encoder));
+        let mut links = Vec::new();
+        for link in ForeignKeyLink::all(table)?.into_iter().filter(is_new) {
+            let encoder = link.encoder()?;
+            links.push((link, encoder));
         }
-        Ok((!ties.is_empty()).then(|| OrphanRowFinder {
+        Ok((!links.is_empty()).then(|| OrphanRowFinder {
             table: table.clone(),
-            ties,
+            links,
         }))
     }
 
@@ -72,19 +72,19 @@ impl OrphanRowFinder {
         rows: &[(HandleRef<'_>, Bytes)],
     ) -> Result<Vec<Orphan>> {
         let mut found = Vec::new();
-        for (tie, encoder) in &mut self.ties {
-            let mut refers: Vec<(usize, Bytes)> = Vec::with_capacity(rows.len());
+        for (link, encoder) in &mut self.links {
+            let mut references: Vec<(usize, Bytes)> = Vec::with_capacity(rows.len());
             for (at, (handle, stored)) in rows.iter().enumerate() {
                 let mut key = Vec::new();
                 if encoder.encode_row_key(stored, *handle, &mut key)? {
-                    tie.turn(&mut key);
-                    refers.push((at, key.into()));
+                    link.to_lookup_key(&mut key);
+                    references.push((at, key.into()));
                 }
             }
-            let keys: BTreeSet<Bytes> = refers.iter().map(|(_, key)| key.clone()).collect();
-            let missing = missing(store, ts, keys.into_iter().collect(), tie.is_exact()).await?;
-            let orphans = refers.iter().filter(|(_, key)| missing.contains(key));
-            found.extend(orphans.map(|(at, _)| (*at, tie.foreign_key)));
+            let keys: BTreeSet<Bytes> = references.iter().map(|(_, key)| key.clone()).collect();
+            let missing = missing(store, ts, keys.into_iter().collect(), link.is_exact()).await?;
+            let orphans = references.iter().filter(|(_, key)| missing.contains(key));
+            found.extend(orphans.map(|(at, _)| (*at, link.foreign_key)));
         }
         let describe = |(row, foreign_key): (usize, i64)| {
             let (handle, stored) = &rows[row];

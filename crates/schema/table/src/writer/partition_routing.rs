@@ -16,16 +16,16 @@ pub(super) enum BatchPartitions {
 }
 
 impl BatchPartitions {
-    pub(super) fn of(&self, row: usize) -> std::result::Result<TableId, &Error> {
+    pub(super) fn for_row(&self, row: usize) -> std::result::Result<TableId, &Error> {
         match self {
             BatchPartitions::Table(id) => Ok(*id),
-            BatchPartitions::Partitions(places) => places[row].as_ref().copied(),
+            BatchPartitions::Partitions(physical_ids) => physical_ids[row].as_ref().copied(),
         }
     }
 }
 
 impl TableWriter {
-    pub(super) fn places(
+    pub(super) fn route_rows(
         &self,
         changes: &[RowChange<'_>],
         options: WriteOptions<'_>,
@@ -33,19 +33,19 @@ impl TableWriter {
         if self.partitioner.is_none() && self.next_partitioner.is_none() && self.exchange_rule.is_none() {
             return Ok(BatchPartitions::Table(self.table.id));
         }
-        let mut places = Vec::with_capacity(changes.len());
+        let mut physical_ids = Vec::with_capacity(changes.len());
         for change in changes {
             let Some(new) = change.new else {
-                places.push(Ok(change.old.map_or(self.table.id, |old| old.table)));
+                physical_ids.push(Ok(change.old.map_or(self.table.id, |old| old.table)));
                 continue;
             };
-            let place = match &self.partitioner {
+            let physical_id = match &self.partitioner {
                 None => Ok(self.table.id),
                 Some(partitioner) => match partitioner
-                    .place(new.datums, options.zone)?
+                    .locate(new.datums, options.zone)?
                     .map(|at| partitioner.ids()[at])
                 {
-                    None => Err(partitioner.no_place(new.datums)),
+                    None => Err(partitioner.no_partition_error(new.datums)),
                     Some(id) if options.partitions.is_some_and(|named| !named.contains(&id)) => {
                         Err(Error::row_outside_partitions())
                     }
@@ -53,18 +53,18 @@ impl TableWriter {
                 },
             };
             // During repartitioning, the row must also fit a partition of the new layout.
-            if let (Ok(_), Some(next)) = (&place, &self.next_partitioner)
-                && next.place(new.datums, options.zone)?.is_none()
+            if let (Ok(_), Some(next)) = (&physical_id, &self.next_partitioner)
+                && next.locate(new.datums, options.zone)?.is_none()
             {
-                return Err(PendingRule(next.no_place(new.datums)));
+                return Err(PendingRule(next.no_partition_error(new.datums)));
             }
             if let Some((rule, partition)) = &self.exchange_rule
-                && rule.place(new.datums, options.zone)? != rule.place_of(*partition)
+                && rule.locate(new.datums, options.zone)? != rule.position_of(*partition)
             {
                 return Err(PendingRule(Error::exchange_of_misfit()));
             }
-            places.push(place);
+            physical_ids.push(physical_id);
         }
-        Ok(BatchPartitions::Partitions(places))
+        Ok(BatchPartitions::Partitions(physical_ids))
     }
 }

@@ -11,7 +11,7 @@ use ilmenite_parser::{
     PartitionBy, PartitionChange, PartitionDef, PartitionKeyDef, PartitionMethod, PartitionValue,
     PartitionValues,
 };
-use ilmenite_table::{ExprOwner, TableExpr, may_be_listed};
+use ilmenite_table::{ExprOwner, TableExpr, is_allowed_in_column_list};
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use super::TranslateContext;
@@ -173,7 +173,7 @@ fn types_of(names: &[Name], columns: &[ColumnInfo]) -> Result<Vec<FieldType>> {
     let types = names.iter().map(|name| {
         let column = columns.iter().find(|column| column.name.lower == name.lower);
         let ty = &column.ok_or_else(Error::partition_field_missing)?.field_type;
-        match ty.is_blob() || may_be_listed(ty) {
+        match ty.is_blob() || is_allowed_in_column_list(ty) {
             true => Ok(ty.clone()),
             false => Err(Error::partition_field_type(name)),
         }

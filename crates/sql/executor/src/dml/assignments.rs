@@ -7,7 +7,9 @@ use ilmenite_codec::Handle;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Op;
 use ilmenite_plan::{AssignmentPlan, EvalRequirements, RowCheck, Slot};
-use ilmenite_table::{Partitioner, Row as WriteRow, RowChange, RowOutcome, is_of_wider_type, is_same_value};
+use ilmenite_table::{
+    Partitioner, Row as WriteRow, RowChange, RowOutcome, exceeds_column_type, is_same_value,
+};
 use ilmenite_types::Datum;
 
 use super::auto_increment::{advance_counter, id_of};
@@ -145,7 +147,7 @@ impl<'p> RowAssigner<'p> {
             };
             let value = self.nulls.assigned(target, *column, value)?;
             let info = &target.table.info().columns[*column];
-            if eval.warnings.count() > warnings && is_of_wider_type(&update.new[*column], info) {
+            if eval.warnings.count() > warnings && exceeds_column_type(&update.new[*column], info) {
                 return Err(Error::table_changed());
             }
             if let Some(slot) = slot {
@@ -296,10 +298,10 @@ async fn changed_handle(
     if !table.generates_handles() {
         return table.handle(new, None, None);
     }
-    let moves = match Partitioner::of(table.info())? {
+    let moves = match Partitioner::for_table(table.info())? {
         None => false,
         Some(partitioner) => {
-            let to = partitioner.place(new, None)?;
+            let to = partitioner.locate(new, None)?;
             to.is_some_and(|to| partitioner.ids()[to] != place)
         }
     };

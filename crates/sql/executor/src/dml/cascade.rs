@@ -240,7 +240,7 @@ impl WriteContext<'_> {
             if let Some(old) = self.old_values(table, txn, change).await?
                 && referrals
                     .iter()
-                    .any(|referral| ChildAction::of(info, referral, &old, new).is_some())
+                    .any(|referral| ChildAction::for_parent_change(info, referral, &old, new).is_some())
             {
                 return Ok(false);
             }
@@ -353,7 +353,10 @@ impl WriteContext<'_> {
         for &at in order {
             let referral = &table.info().foreign_keys.referred_by[at];
             let actions = parents.iter().filter_map(|(old, new)| {
-                Some((ChildAction::of(table.info(), referral, old, *new)?, new.is_some()))
+                Some((
+                    ChildAction::for_parent_change(table.info(), referral, old, *new)?,
+                    new.is_some(),
+                ))
             });
             let actions = Vec::from_iter(actions);
             if actions.is_empty() {

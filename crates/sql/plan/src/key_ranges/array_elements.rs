@@ -28,7 +28,7 @@ impl KeyBuilder {
                 .collect(),
             _ => vec![root],
         };
-        if wanted.len() > MAX_RANGES || !wanted.iter().all(|element| elements.finds(*element)) {
+        if wanted.len() > MAX_RANGES || !wanted.iter().all(|element| elements.lookup_finds_all(*element)) {
             return Ok(vec![self.not_null()]);
         }
         let mut spans = Vec::with_capacity(wanted.len());

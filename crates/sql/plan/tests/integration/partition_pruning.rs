@@ -51,7 +51,7 @@ impl PartitionedTable {
             compiled: Default::default(),
             unknown: Default::default(),
         }));
-        let partitioner = Partitioner::of(&table).unwrap().unwrap();
+        let partitioner = Partitioner::for_table(&table).unwrap().unwrap();
         let table = ResolvedTable {
             database: "test".into(),
             info: Arc::new(table),
@@ -105,7 +105,7 @@ impl PartitionedTable {
     /// Returns the positions of the partitions that hold a matching row.
     fn needed(&self, bounds: &[ColumnBound]) -> Vec<usize> {
         let matching = self.rows.iter().filter(|row| satisfies(*row, bounds));
-        let positions = matching.filter_map(|row| self.partitioner.place(row, None).unwrap());
+        let positions = matching.filter_map(|row| self.partitioner.locate(row, None).unwrap());
         BTreeSet::from_iter(positions).into_iter().collect()
     }
 }

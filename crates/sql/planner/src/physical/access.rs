@@ -277,7 +277,7 @@ impl<'a> AccessPathSelector<'a> {
     /// partitioned.
     fn partitioned(&self) -> Result<Option<Box<PartitionedScan>>> {
         let info = &self.table.info;
-        let Some(partitioner) = Partitioner::of(info)? else {
+        let Some(partitioner) = Partitioner::for_table(info)? else {
             return Ok(None);
         };
         let columns = partitioner.columns().iter();
