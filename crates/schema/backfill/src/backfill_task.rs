@@ -83,7 +83,7 @@ impl TaskKind for BackfillKind {
         }
     }
 
-    fn is_swept(&self) -> bool {
+    fn has_periodic_cleanup(&self) -> bool {
         true
     }
 

@@ -498,7 +498,7 @@ impl TaskKind for CopyKind {
                     next: snapshot::next_page(next.map(|key| PlanCursor { key, ..cursor })),
                 })
             }
-            MANIFEST_STEP => Ok(Plan::whole(vec![Value::Null], "one manifest of all runs")),
+            MANIFEST_STEP => Ok(Plan::last_page(vec![Value::Null], "one manifest of all runs")),
             _ => Ok(one_timestamp()),
         }
     }
@@ -538,7 +538,7 @@ impl TaskKind for CopyKind {
 /// Returns the plan of the snapshot step: a single subtask that chooses the timestamp at which all later
 /// subtasks read.
 pub(crate) fn one_timestamp() -> Plan {
-    Plan::whole(vec![Value::Null], "one snapshot timestamp for all subtasks")
+    Plan::last_page(vec![Value::Null], "one snapshot timestamp for all subtasks")
 }
 
 /// Concatenates the lists that the subtasks of an earlier step returned.

@@ -345,7 +345,7 @@ impl TaskKind for ExportKind {
     fn plan(&self, input: &PlanInput<'_>) -> Result<Plan, TaskError> {
         match input.step {
             WRITE_STEP => plan_write(input),
-            SUMS_STEP => Ok(Plan::whole(vec![Value::Null], "one list of all files")),
+            SUMS_STEP => Ok(Plan::last_page(vec![Value::Null], "one list of all files")),
             _ => Ok(one_timestamp()),
         }
     }

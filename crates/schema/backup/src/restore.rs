@@ -336,7 +336,7 @@ impl TaskKind for RestoreKind {
     fn plan(&self, input: &PlanInput<'_>) -> Result<Plan, TaskError> {
         let runs: Vec<RunMeta> = parse(&input.facts)?;
         let subtasks = runs.iter().map(|run| json!(run)).collect();
-        Ok(Plan::whole(subtasks, format!("{} objects", runs.len())))
+        Ok(Plan::last_page(subtasks, format!("{} objects", runs.len())))
     }
 
     async fn run(&self, context: SubtaskContext) -> Result<Value, TaskError> {

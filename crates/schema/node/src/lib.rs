@@ -144,7 +144,7 @@ impl Node {
                     retry: config.retry,
                     poll: config.poll,
                     heartbeat: config.heartbeat,
-                    place: config.place,
+                    placement: config.place,
                 },
                 kinds,
             );

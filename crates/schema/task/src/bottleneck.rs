@@ -42,16 +42,16 @@ impl Bottleneck {
     }
 
     /// Returns the most frequent bottleneck in `all`.
-    pub(crate) fn most_of(all: &[Bottleneck]) -> Option<Bottleneck> {
-        let times = |one: &Bottleneck| all.iter().filter(|other| *other == one).count();
-        let present = ALL.into_iter().filter(|one| all.contains(one));
-        present.max_by_key(|one| (times(one), *one))
+    pub(crate) fn most_frequent(all: &[Bottleneck]) -> Option<Bottleneck> {
+        let occurrences = |bottleneck: &Bottleneck| all.iter().filter(|other| *other == bottleneck).count();
+        let present = ALL.into_iter().filter(|bottleneck| all.contains(bottleneck));
+        present.max_by_key(|bottleneck| (occurrences(bottleneck), *bottleneck))
     }
 }
 
 /// Accumulates the time that one subtask spends on each resource.
 pub(crate) struct ResourceTimes {
-    at: Bottleneck,
+    current: Bottleneck,
     since: Instant,
     spent: [Duration; ALL.len()],
 }
@@ -59,7 +59,7 @@ pub(crate) struct ResourceTimes {
 impl Default for ResourceTimes {
     fn default() -> Self {
         ResourceTimes {
-            at: Bottleneck::Processor,
+            current: Bottleneck::Processor,
             since: Instant::now(),
             spent: Default::default(),
         }
@@ -67,19 +67,22 @@ impl Default for ResourceTimes {
 }
 
 impl ResourceTimes {
-    pub(crate) fn turn_to(&mut self, next: Bottleneck) {
+    pub(crate) fn switch_to(&mut self, next: Bottleneck) {
         let now = Instant::now();
-        self.spent[self.at as usize] += now - self.since;
-        (self.at, self.since) = (next, now);
+        self.spent[self.current as usize] += now - self.since;
+        (self.current, self.since) = (next, now);
     }
 
     /// Returns the resource that took the most time. Each call halves the accumulated times, so older
     /// activity decays exponentially.
     pub(crate) fn bottleneck(&mut self) -> Bottleneck {
-        self.turn_to(self.at);
-        let most = ALL.into_iter().rev().max_by_key(|one| self.spent[*one as usize]);
+        self.switch_to(self.current);
+        let longest = ALL
+            .into_iter()
+            .rev()
+            .max_by_key(|bottleneck| self.spent[*bottleneck as usize]);
         self.spent.iter_mut().for_each(|spent| *spent /= 2);
-        most.unwrap_or(self.at)
+        longest.unwrap_or(self.current)
     }
 }
 
@@ -90,10 +93,10 @@ async fn an_ongoing_wait_is_the_bottleneck_and_decays_after_it_ends() {
     let mut sheet = ResourceTimes::default();
     assert_eq!(sheet.bottleneck(), Bottleneck::Processor);
     pass(3).await;
-    sheet.turn_to(Bottleneck::MemoryBudget);
+    sheet.switch_to(Bottleneck::MemoryBudget);
     pass(8).await;
     assert_eq!(sheet.bottleneck(), Bottleneck::MemoryBudget);
-    sheet.turn_to(Bottleneck::Processor);
+    sheet.switch_to(Bottleneck::Processor);
     pass(2).await;
     assert_eq!(sheet.bottleneck(), Bottleneck::MemoryBudget);
     pass(2).await;

@@ -16,7 +16,7 @@ pub enum Error {
     Damaged(String),
     /// A row was modified concurrently. Read it again and retry.
     #[error("the task was changed by another node")]
-    Lost,
+    Conflict,
     /// The operation requires the DDL owner, and this node has lost that role since the operation was
     /// requested.
     #[error("this node is no longer the DDL owner")]
@@ -39,7 +39,7 @@ impl Error {
     pub fn class(&self) -> ErrorClass {
         match self {
             Error::Store(e) => e.class(),
-            Error::Lost => ErrorClass::Transient,
+            Error::Conflict => ErrorClass::Transient,
             Error::NotFound(_) | Error::InvalidState { .. } => ErrorClass::User,
             Error::Damaged(_) | Error::UnknownKind(_) => ErrorClass::Permanent,
             Error::NotOwner | Error::Cancelled => ErrorClass::Cancelled,
@@ -47,7 +47,7 @@ impl Error {
     }
 
     /// Returns whether retrying the same write would fail in the same way.
-    pub(crate) fn is_lasting(&self) -> bool {
+    pub(crate) fn is_permanent(&self) -> bool {
         matches!(
             self.class(),
             ErrorClass::Permanent | ErrorClass::User | ErrorClass::Bug

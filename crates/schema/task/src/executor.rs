@@ -59,7 +59,7 @@ pub(crate) struct Executor {
     background: Option<BackgroundRuntime>,
     participations: Mutex<BTreeMap<TaskId, Arc<Participation>>>,
     /// A signal to run another round, because a slot has become free.
-    refill: Notify,
+    slot_freed: Notify,
     activity: Mutex<Activity>,
     /// A notification after each round that found nothing to do.
     found_idle: Notifier,
@@ -79,11 +79,11 @@ impl Executor {
         retry: RetryPolicy,
         timing: Timing,
         slots: u32,
-        place: SubtaskPlacement,
+        placement: SubtaskPlacement,
         stop: CancellationToken,
     ) -> Self {
         let slots = slots.max(1) as usize;
-        let background = match place {
+        let background = match placement {
             SubtaskPlacement::Runtime => None,
             SubtaskPlacement::Background => BackgroundRuntime::new("subtask", slots)
                 .inspect_err(|error| {
@@ -102,7 +102,7 @@ impl Executor {
             stopped: CancellationToken::new(),
             background,
             participations: Mutex::default(),
-            refill: Notify::new(),
+            slot_freed: Notify::new(),
             activity: Mutex::new(Activity {
                 busy: Instant::now(),
                 idle: None,
@@ -131,7 +131,7 @@ impl Executor {
                 () = self.stop.cancelled() => break,
                 () = changed.notified() => true,
                 () = tokio::time::sleep_until(next_poll) => true,
-                () = self.refill.notified() => false,
+                () = self.slot_freed.notified() => false,
             };
         }
         self.each_attempt(|attempt| attempt.stop(StopReason::HandBack));
@@ -150,7 +150,11 @@ impl Executor {
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        if self.participations().iter().any(|of| of.take_news()) {
+        if self
+            .participations()
+            .iter()
+            .any(|participation| participation.take_unreported_results())
+        {
             self.rows.notify_owner();
         }
     }
@@ -197,11 +201,18 @@ impl Executor {
     }
 
     fn running(&self) -> usize {
-        self.participations.lock().values().map(|of| of.running()).sum()
+        self.participations
+            .lock()
+            .values()
+            .map(|participation| participation.running())
+            .sum()
     }
 
     fn running_of(&self, id: TaskId) -> usize {
-        self.participations.lock().get(&id).map_or(0, |of| of.running())
+        self.participations
+            .lock()
+            .get(&id)
+            .map_or(0, |participation| participation.running())
     }
 
     /// Stops subtasks that should no longer run, and claims runnable ones. Returns whether this node has work
@@ -216,15 +227,16 @@ impl Executor {
         let mut has_work = false;
         for (participation, task) in self.stop_unwanted(&tasks) {
             let waiting = participation.reconcile(task, rereads_ledgers).await;
-            has_work |= is_work(task, waiting.map(|is_waiting| is_waiting && task.is_open()));
+            has_work |= has_work_or_failed(task, waiting.map(|is_waiting| is_waiting && task.is_claimable()));
         }
         let scope = self.rows.catalog.service_scope();
         let mut eligible: Vec<Task> = tasks.into_iter().map(|task| task.value).collect();
         eligible.retain(|task| {
-            self.kinds.contains_key(task.kind.as_str()) && task.takes(&scope, self.rows.catalog.local_id())
+            self.kinds.contains_key(task.kind.as_str())
+                && task.may_run_on(&scope, self.rows.catalog.local_id())
         });
         has_work |= eligible.iter().any(is_being_planned);
-        eligible.retain(|task| task.is_open() && task.step.is_some());
+        eligible.retain(|task| task.is_claimable() && task.step.is_some());
         // Within each priority, prefer the task with the fewest subtasks running here, so that a large task
         // does not starve a small one that arrived later.
         eligible.sort_by_cached_key(|task| (self.is_low_priority(task), self.running_of(task.id), task.id));
@@ -234,12 +246,12 @@ impl Executor {
         let reserved = usize::from(eligible.iter().any(|task| !self.is_low_priority(task)));
         for mut task in eligible {
             let slots = self.slots - if self.is_low_priority(&task) { reserved } else { 0 };
-            let filled = self.fill(&mut task, slots).await;
-            has_work |= is_work(&task, filled);
+            let filled = self.fill_slots(&mut task, slots).await;
+            has_work |= has_work_or_failed(&task, filled);
         }
         let mut wakes_owner = false;
         for participation in self.participations() {
-            wakes_owner |= !participation.is_working() && participation.take_news();
+            wakes_owner |= !participation.is_working() && participation.take_unreported_results();
         }
         if wakes_owner {
             self.rows.notify_owner();
@@ -262,7 +274,7 @@ impl Executor {
                 match task {
                     None => attempt.stop(StopReason::Lost),
                     Some(task) if task.state == TaskState::Pausing => attempt.pause(),
-                    Some(task) if !task.is_open() => attempt.stop(StopReason::HandBack),
+                    Some(task) if !task.is_claimable() => attempt.stop(StopReason::HandBack),
                     Some(_) => {}
                 }
             }
@@ -274,7 +286,7 @@ impl Executor {
 
     /// Claims subtasks of `task` until `slots` subtasks, of any task, are running on this node. Returns
     /// whether there was anything to claim.
-    async fn fill(self: &Arc<Self>, task: &mut Task, slots: usize) -> Result<bool> {
+    async fn fill_slots(self: &Arc<Self>, task: &mut Task, slots: usize) -> Result<bool> {
         let limit = match task.concurrency {
             0 => self.slots,
             n => n as usize,
@@ -294,9 +306,9 @@ impl Executor {
                 Ok(Claim::Discarded) => {}
                 // `NotOwner` means that the task's gate has closed.
                 Ok(Claim::Nothing) | Err(Error::NotOwner) => break,
-                Err(Error::Lost) if conflicts < MAX_CONFLICTS => conflicts += 1,
-                Err(Error::Lost) => {
-                    self.refill.notify_one();
+                Err(Error::Conflict) if conflicts < MAX_CONFLICTS => conflicts += 1,
+                Err(Error::Conflict) => {
+                    self.slot_freed.notify_one();
                     return Ok(true);
                 }
                 Err(error) => return Err(error),
@@ -327,7 +339,7 @@ impl Executor {
             metrics::SUBTASKS_RUNNING.dec();
             this.note_activity(None);
             attempt.participation.unregister(&attempt.running);
-            this.refill.notify_one();
+            this.slot_freed.notify_one();
         });
         Ok(())
     }
@@ -344,7 +356,7 @@ fn is_being_planned(task: &Task) -> bool {
 
 /// Logs an error that concerns only `task`, so that the round can continue with the other tasks. An error
 /// counts as work, because the node cannot tell that it is idle.
-fn is_work(task: &Task, found: Result<bool>) -> bool {
+fn has_work_or_failed(task: &Task, found: Result<bool>) -> bool {
     found.unwrap_or_else(|error| {
         tracing::warn!(task = task.id, %error, "task executor could not update its subtasks");
         true

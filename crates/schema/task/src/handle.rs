@@ -43,18 +43,18 @@ impl SubtaskHandle {
         self.reported.lock().retry = retry;
     }
 
-    /// Runs `work`, and attributes the time for which it is pending to the bottleneck `what`. Time spent
-    /// computing is attributed to the CPU.
-    pub async fn waiting_for<T>(&self, what: Bottleneck, work: impl Future<Output = T>) -> T {
-        let (mut work, mut waits) = (std::pin::pin!(work), false);
+    /// Runs `work`, and attributes the time for which it is pending to the bottleneck `bottleneck`. Time
+    /// spent computing is attributed to the CPU.
+    pub async fn waiting_for<T>(&self, bottleneck: Bottleneck, work: impl Future<Output = T>) -> T {
+        let (mut work, mut is_waiting) = (std::pin::pin!(work), false);
         let polled = std::future::poll_fn(|context| {
-            if waits {
-                self.reported.lock().time.turn_to(Bottleneck::Processor);
+            if is_waiting {
+                self.reported.lock().time.switch_to(Bottleneck::Processor);
             }
             let poll = work.as_mut().poll(context);
-            waits = poll.is_pending();
-            if waits {
-                self.reported.lock().time.turn_to(what);
+            is_waiting = poll.is_pending();
+            if is_waiting {
+                self.reported.lock().time.switch_to(bottleneck);
             }
             poll
         });

@@ -40,22 +40,22 @@ pub(crate) fn by_key(key: &str) -> Bytes {
     [KEY, key.as_bytes()].concat().into()
 }
 
-pub(crate) fn of_task(prefix: &[u8], id: TaskId) -> Bytes {
+pub(crate) fn task_key(prefix: &[u8], id: TaskId) -> Bytes {
     [prefix, &id.to_be_bytes()].concat().into()
 }
 
 /// Returns the range of the task's rows under `prefix`.
-pub(crate) fn all_of_task(prefix: &[u8], id: TaskId) -> KeyRange {
-    KeyRange::prefix(&of_task(prefix, id))
+pub(crate) fn task_range(prefix: &[u8], id: TaskId) -> KeyRange {
+    KeyRange::prefix(&task_key(prefix, id))
 }
 
-pub(crate) fn of_subtask(prefix: &[u8], id: TaskId, (step, ordinal): (usize, u32)) -> Bytes {
+pub(crate) fn subtask_key(prefix: &[u8], id: TaskId, (step, ordinal): (usize, u32)) -> Bytes {
     let (step, ordinal) = ((step as u16).to_be_bytes(), ordinal.to_be_bytes());
     [prefix, &id.to_be_bytes(), &step, &ordinal].concat().into()
 }
 
-pub(crate) fn of_subtasks(prefix: &[u8], id: TaskId, step: usize, ordinals: &Range<u32>) -> KeyRange {
-    let key = |ordinal| of_subtask(prefix, id, (step, ordinal));
+pub(crate) fn subtask_range(prefix: &[u8], id: TaskId, step: usize, ordinals: &Range<u32>) -> KeyRange {
+    let key = |ordinal| subtask_key(prefix, id, (step, ordinal));
     KeyRange::new(key(ordinals.start), key(ordinals.end))
 }
 

@@ -3,7 +3,7 @@
 //!
 //! A step is planned in pages. For each page the DDL owner calls `TaskKind::gather` and then
 //! `TaskKind::plan`, and stores the page's subtasks atomically with the cursor for the next page. A small
-//! step needs only one page (`Plan::whole`).
+//! step needs only one page (`Plan::last_page`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -58,7 +58,7 @@ pub struct Plan {
 
 impl Plan {
     /// Creates the only page of a step, or its last page.
-    pub fn whole(subtasks: Vec<Value>, reason: impl Into<String>) -> Plan {
+    pub fn last_page(subtasks: Vec<Value>, reason: impl Into<String>) -> Plan {
         Plan {
             subtasks,
             reason: reason.into(),
@@ -108,7 +108,7 @@ pub trait TaskKind: Send + Sync + 'static {
     }
 
     /// Returns whether a periodic cleanup removes the leftovers that `clean_up` misses.
-    fn is_swept(&self) -> bool {
+    fn has_periodic_cleanup(&self) -> bool {
         false
     }
 

@@ -259,12 +259,12 @@ impl Task {
     }
 
     /// Returns whether the task is final or paused.
-    pub(crate) fn is_at_rest(&self) -> bool {
+    pub(crate) fn is_final_or_paused(&self) -> bool {
         self.state.is_final() || self.state == TaskState::Paused
     }
 
     /// Returns whether nodes may claim the task's subtasks.
-    pub(crate) fn is_open(&self) -> bool {
+    pub(crate) fn is_claimable(&self) -> bool {
         self.state == TaskState::Running && self.schedule.is_indexed
     }
 
@@ -279,9 +279,9 @@ impl Task {
     }
 
     /// Returns whether a node with this service scope and local id may run the task.
-    pub fn takes(&self, service_scope: &str, local_id: &str) -> bool {
+    pub fn may_run_on(&self, service_scope: &str, local_id: &str) -> bool {
         match &self.pinned_node {
-            Some(at) => at == local_id,
+            Some(pinned) => pinned == local_id,
             None => self.service_scope.is_empty() || self.service_scope == service_scope,
         }
     }

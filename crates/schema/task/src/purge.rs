@@ -27,7 +27,7 @@ async fn page(
 ) -> Result<(Vec<Bytes>, Option<Bytes>)> {
     let mut page = Vec::new();
     for prefix in PER_SUBTASK {
-        let mut range = keys::all_of_task(prefix, id);
+        let mut range = keys::task_range(prefix, id);
         range.start = range.start.max(from.clone());
         if range.is_empty() {
             continue;
@@ -50,13 +50,13 @@ async fn page(
 pub(crate) async fn begin(store: &StoreRef, txn: &mut Transaction, task: &Task) -> Result<()> {
     // The task may have ended after the transaction began, so its snapshot may lack some of the rows.
     let (mut keys, next) = page(store, task.id, &Bytes::new(), store.timestamp().await?).await?;
-    keys.extend([keys::TASK, keys::META, keys::CURSOR].map(|prefix| keys::of_task(prefix, task.id)));
+    keys.extend([keys::TASK, keys::META, keys::CURSOR].map(|prefix| keys::task_key(prefix, task.id)));
     keys.push(keys::by_key(&task.key));
     for key in keys {
         txn.delete(key, Check::None)?;
     }
     if let Some(next) = next {
-        txn.put(keys::of_task(keys::PURGE, task.id), next, Check::None)?;
+        txn.put(keys::task_key(keys::PURGE, task.id), next, Check::None)?;
     }
     Ok(())
 }
@@ -65,7 +65,7 @@ pub(crate) async fn begin(store: &StoreRef, txn: &mut Transaction, task: &Task) 
 pub(crate) async fn run(rows: TaskRows, timing: Timing, stop: CancellationToken) {
     let work = async {
         loop {
-            tokio::time::sleep(timing.review() * 10).await;
+            tokio::time::sleep(timing.review_interval() * 10).await;
             if rows.catalog.owner_term().is_some()
                 && let Err(error) = finish_all(&rows).await
             {

@@ -40,17 +40,17 @@ impl SubtaskReader {
                 return Ok(Vec::new());
             }
             let ts = self.rows.store.timestamp().await?;
-            let range = keys::of_subtasks(keys::SUBTASK, self.id, step, &ordinals);
+            let range = keys::subtask_range(keys::SUBTASK, self.id, step, &ordinals);
             let rows = self.rows.page::<Subtask>(range, ts).await?;
             if rows.first().is_none_or(|row| row.value.ordinal != ordinals.start) {
                 return Err(Error::NotFound(self.id));
             }
             ordinals.end = ordinals.start + rows.len() as u32;
-            let range = keys::of_subtasks(keys::OUTPUT, self.id, step, &ordinals);
+            let range = keys::subtask_range(keys::OUTPUT, self.id, step, &ordinals);
             let mut outputs = self.rows.page::<Value>(range, ts).await?.into_iter().peekable();
             let mut subtasks = Vec::with_capacity(rows.len());
             for mut subtask in rows.into_iter().map(|row| row.value) {
-                let key = keys::of_subtask(keys::OUTPUT, self.id, (step, subtask.ordinal));
+                let key = keys::subtask_key(keys::OUTPUT, self.id, (step, subtask.ordinal));
                 if let Some(output) = outputs.next_if(|output| output.key == key) {
                     subtask.output = Some(output.value);
                 } else if subtask.state == SubtaskState::Succeed && subtask.output.is_none() {

@@ -27,9 +27,9 @@ const OPEN: Bytes = Bytes::from_static(b"open");
 
 /// Returns the condition that the task's subtasks may be claimed. Claims depend on this row instead of the
 /// task's own, because every page of a plan changes that.
-pub(crate) fn gate(id: TaskId) -> Precondition {
+pub(crate) fn claim_precondition(id: TaskId) -> Precondition {
     Precondition {
-        key: keys::of_task(keys::GATE, id),
+        key: keys::task_key(keys::GATE, id),
         value: Some(OPEN),
     }
 }
@@ -41,7 +41,7 @@ pub(crate) fn enqueue(
     queue: Queue,
     entry: &QueueEntry,
 ) -> Result<()> {
-    let sequence = task.schedule.queue_ends.of(queue);
+    let sequence = task.schedule.queue_ends.get(queue);
     change.put(keys::queue_entry(task.id, queue, sequence), encode(entry)?);
     task.schedule.queue_ends.advance(queue, sequence + 1);
     Ok(())
@@ -91,7 +91,7 @@ impl TaskRows {
 
     /// Returns a task's row, without the task's parameters.
     pub(crate) async fn task(&self, id: TaskId) -> Result<Option<StoredTask>> {
-        Ok(rows::read(&self.store, keys::of_task(keys::TASK, id)).await?)
+        Ok(rows::read(&self.store, keys::task_key(keys::TASK, id)).await?)
     }
 
     /// Returns the rows of all tasks, without the tasks' parameters.
@@ -111,7 +111,7 @@ impl TaskRows {
         task.meta = match cached {
             Some(meta) => meta,
             None => {
-                let Some(json) = self.store.newest(&keys::of_task(keys::META, task.id)).await? else {
+                let Some(json) = self.store.newest(&keys::task_key(keys::META, task.id)).await? else {
                     return Ok(false);
                 };
                 let mut metas = self.metas.lock();
@@ -128,7 +128,7 @@ impl TaskRows {
 
     /// Returns the row of the subtask with this step and ordinal.
     pub(crate) async fn subtask(&self, id: TaskId, subtask: (usize, u32)) -> Result<Option<StoredSubtask>> {
-        Ok(rows::read(&self.store, keys::of_subtask(keys::SUBTASK, id, subtask)).await?)
+        Ok(rows::read(&self.store, keys::subtask_key(keys::SUBTASK, id, subtask)).await?)
     }
 
     /// Returns the rows of the subtasks with these steps and ordinals.
@@ -142,7 +142,7 @@ impl TaskRows {
         for page in subtasks.chunks(PAGE_SUBTASKS) {
             let keys: Vec<Bytes> = page
                 .iter()
-                .map(|at| keys::of_subtask(keys::SUBTASK, id, *at))
+                .map(|at| keys::subtask_key(keys::SUBTASK, id, *at))
                 .collect();
             let values = self.store.batch_get(&keys, ts).await?;
             for (key, raw) in keys.into_iter().zip(values) {
@@ -185,7 +185,7 @@ impl TaskRows {
         if task.step.is_none() || task.state.is_final() {
             return Ok(Vec::new());
         }
-        let range = keys::all_of_task(keys::LEDGER, task.id);
+        let range = keys::task_range(keys::LEDGER, task.id);
         Ok(rows::scan_at(&self.store, range, ts, ScanOptions::default()).await?)
     }
 
@@ -199,11 +199,11 @@ impl TaskRows {
     ) -> Result<()> {
         let raw = change.replace(task, &next)?;
         if next.meta.is_inline() {
-            change.put(keys::of_task(keys::META, next.id), next.meta.json());
+            change.put(keys::task_key(keys::META, next.id), next.meta.json());
         }
-        match (task.value.is_open(), next.is_open()) {
-            (false, true) => change.put(gate(next.id).key, OPEN),
-            (true, false) => change.delete(gate(next.id).key),
+        match (task.value.is_claimable(), next.is_claimable()) {
+            (false, true) => change.put(claim_precondition(next.id).key, OPEN),
+            (true, false) => change.delete(claim_precondition(next.id).key),
             _ => {}
         }
         self.commit(change, Durability::Sync).await?;
@@ -231,7 +231,7 @@ impl TaskRows {
         })?;
         match outcome {
             ConditionalWriteOutcome::Written => {}
-            ConditionalWriteOutcome::Changed => return Err(Error::Lost),
+            ConditionalWriteOutcome::Changed => return Err(Error::Conflict),
             ConditionalWriteOutcome::Fenced => return Err(Error::NotOwner),
         }
         fail_point!("task::write::after", |kind| Err(Error::Store(

@@ -29,7 +29,7 @@ pub(crate) struct QueuePositions {
 }
 
 impl QueuePositions {
-    pub(crate) fn of(&self, queue: Queue) -> u64 {
+    pub(crate) fn get(&self, queue: Queue) -> u64 {
         match queue {
             Queue::Requeued => self.requeued,
             Queue::Planned => self.planned,
@@ -47,7 +47,7 @@ impl QueuePositions {
 
     pub(crate) fn advance_to(&mut self, other: QueuePositions) {
         for queue in QUEUES {
-            self.advance(queue, other.of(queue));
+            self.advance(queue, other.get(queue));
         }
     }
 }
@@ -122,7 +122,7 @@ pub(crate) struct Schedule {
 
 impl Schedule {
     /// Returns whether several attempts of this attempt's subtask may be running.
-    pub(crate) fn is_contested(&self, attempt: AttemptId) -> bool {
+    pub(crate) fn may_have_duplicates(&self, attempt: AttemptId) -> bool {
         self.stragglers.iter().any(|id| id.subtask() == attempt.subtask())
     }
 }

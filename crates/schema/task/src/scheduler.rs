@@ -156,13 +156,13 @@ impl Scheduler {
                 .collect()
         };
         let mut tasks = self.context.rows.tasks().await?;
-        tasks.retain(|task| !task.value.is_at_rest() || !task.value.schedule.is_indexed);
+        tasks.retain(|task| !task.value.is_final_or_paused() || !task.value.schedule.is_indexed);
         let find = |id: TaskId| tasks.iter().map(|task| &task.value).find(|task| task.id == id);
         let scope = self.context.rows.catalog.task_scope();
         self.context
             .backlog
             .lock()
-            .retain(scope, |id| find(id).is_some_and(Task::is_open));
+            .retain(scope, |id| find(id).is_some_and(Task::is_claimable));
         let mut timers = self.timers.lock();
         timers.retain(|id, _| deciding.contains(id) || find(*id).is_some());
         for (id, timer) in timers.iter_mut() {
@@ -207,7 +207,7 @@ impl Scheduler {
         };
         let wait = match verdict {
             // `Lost` means that a concurrent write changed a row, so the task must be read again.
-            Ok(Verdict::Again) | Err(Error::Lost) => Duration::ZERO,
+            Ok(Verdict::Again) | Err(Error::Conflict) => Duration::ZERO,
             Ok(Verdict::Wait(wait)) => wait,
             // The new DDL owner continues the task.
             Err(Error::NotOwner) => poll,

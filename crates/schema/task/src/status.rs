@@ -84,7 +84,7 @@ pub(crate) struct TaskSnapshot {
 impl TaskSnapshot {
     pub(crate) async fn read(rows: &TaskRows, id: TaskId) -> Result<Option<TaskSnapshot>> {
         let ts = rows.store.timestamp().await?;
-        let row = read_at::<Task>(&rows.store, keys::of_task(keys::TASK, id), ts).await?;
+        let row = read_at::<Task>(&rows.store, keys::task_key(keys::TASK, id), ts).await?;
         let Some(mut task) = row.map(|row| row.value) else {
             return Ok(None);
         };
@@ -138,20 +138,20 @@ impl TaskSnapshot {
         // A paused task can still list the attempts of dead nodes.
         running.retain(|_| task.state != TaskState::Paused);
         let progress_of = |(step, name): (usize, &&'static str)| {
-            let of = totals.step(step);
-            let done = of.done as f64 / WHOLE_SUBTASK as f64;
+            let step_totals = totals.step(step);
+            let done = step_totals.done as f64 / WHOLE_SUBTASK as f64;
             StepProgress {
                 name,
-                subtasks: of.planned,
-                succeeded: of.succeeded,
-                repeated: of.repeated,
+                subtasks: step_totals.planned,
+                succeeded: step_totals.succeeded,
+                repeated: step_totals.repeated,
                 running: running.iter().filter(|entry| entry.id.step == step).count() as u32,
                 done,
                 fraction: fraction(task, step, done),
-                written: of.written as f64 / WHOLE_SUBTASK as f64,
-                start_time_ms: of.start_time_ms,
-                end_time_ms: of.end_time_ms,
-                progress: of.progress,
+                written: step_totals.written as f64 / WHOLE_SUBTASK as f64,
+                start_time_ms: step_totals.start_time_ms,
+                end_time_ms: step_totals.end_time_ms,
+                progress: step_totals.progress,
             }
         };
         let steps: Vec<StepProgress> = names.iter().enumerate().map(progress_of).collect();
@@ -164,18 +164,18 @@ impl TaskSnapshot {
         let bottlenecks: Vec<_> = running.iter().filter_map(|entry| entry.bottleneck).collect();
         let is_restricted = !task.service_scope.is_empty() || task.pinned_node.is_some();
         let has_work = steps.iter().any(|step| step.succeeded < step.subtasks);
-        let mut waits_for_node = is_restricted && task.is_open() && has_work && running.is_empty();
+        let mut waits_for_node = is_restricted && task.is_claimable() && has_work && running.is_empty();
         if waits_for_node {
             let nodes = rows.live_nodes().await?;
             waits_for_node = !nodes
                 .iter()
-                .any(|node| task.takes(&node.service_scope, &node.local_id));
+                .any(|node| task.may_run_on(&node.service_scope, &node.local_id));
         }
         Ok(TaskStatus {
             task: self.task,
             steps,
             retry,
-            bottleneck: Bottleneck::most_of(&bottlenecks),
+            bottleneck: Bottleneck::most_frequent(&bottlenecks),
             waits_for_node,
         })
     }
@@ -191,7 +191,7 @@ impl TaskSnapshot {
         for step in 0..task.step.map_or(0, |step| step + 1) {
             let mut ordinals = 0..task.planned(step).min(limit);
             while !ordinals.is_empty() {
-                let range = keys::of_subtasks(keys::SUBTASK, task.id, step, &ordinals);
+                let range = keys::subtask_range(keys::SUBTASK, task.id, step, &ordinals);
                 let page = rows.page::<Subtask>(range, self.ts).await?;
                 ordinals.start = page.last().map_or(ordinals.end, |last| last.value.ordinal + 1);
                 page.into_iter().for_each(|row| add(row.value));
@@ -229,10 +229,10 @@ fn fraction(task: &Task, step: usize, done: f64) -> f64 {
         return done / f64::from(planned.max(1));
     }
     let first = schedule.pass.first_ordinal;
-    let of_pass = (done - f64::from(first)) / f64::from((planned - first).max(1));
+    let pass_fraction = (done - f64::from(first)) / f64::from((planned - first).max(1));
     let share = if schedule.next_step == step { 0.5 } else { 1.0 };
     let remaining = 0.5f64.powi(schedule.pass.number as i32);
-    1.0 - remaining + remaining * share * of_pass
+    1.0 - remaining + remaining * share * pass_fraction
 }
 
 /// Returns the state that users see for a subtask that is stored as `stored`.

@@ -35,7 +35,7 @@ pub struct TasksConfig {
     pub poll: Duration,
     /// The longest interval at which this node writes the progress of its subtasks.
     pub heartbeat: Duration,
-    pub place: SubtaskPlacement,
+    pub placement: SubtaskPlacement,
 }
 
 impl TasksConfig {
@@ -47,7 +47,7 @@ impl TasksConfig {
             retry: DEFAULT_RETRY,
             poll: Duration::from_secs(1),
             heartbeat: Duration::from_secs(1),
-            place: SubtaskPlacement::default(),
+            placement: SubtaskPlacement::default(),
         }
     }
 }
@@ -119,7 +119,7 @@ impl Tasks {
             config.retry,
             timing,
             config.slots,
-            config.place,
+            config.placement,
             stop.clone(),
         ));
         tokio::spawn(Arc::new(scheduler).run(stop.clone()));
@@ -162,8 +162,8 @@ impl Tasks {
         let id_bytes = id.to_be_bytes().to_vec();
         txn.put(keys::LAST_ID.to_vec(), id_bytes.clone(), Check::Unchanged)?;
         txn.put(key, id_bytes, Check::Unchanged)?;
-        txn.put(keys::of_task(keys::TASK, id), encode(&task)?, Check::Unchanged)?;
-        txn.put(keys::of_task(keys::META, id), task.meta.json(), Check::Unchanged)?;
+        txn.put(keys::task_key(keys::TASK, id), encode(&task)?, Check::Unchanged)?;
+        txn.put(keys::task_key(keys::META, id), task.meta.json(), Check::Unchanged)?;
         Ok(id)
     }
 
@@ -232,7 +232,7 @@ impl Tasks {
         loop {
             changed.mark_seen();
             let mut task = self.rows.task(id).await?.ok_or(Error::NotFound(id))?.value;
-            if task.is_at_rest() && task.schedule.is_indexed {
+            if task.is_final_or_paused() && task.schedule.is_indexed {
                 let exists = self.rows.load_meta(&mut task).await?;
                 return exists.then_some(task).ok_or(Error::NotFound(id));
             }
@@ -256,7 +256,7 @@ impl Tasks {
             if last.as_ref() != Some(&status) {
                 on_change(&status);
             }
-            if status.task.is_at_rest() {
+            if status.task.is_final_or_paused() {
                 return Ok(status.task);
             }
             last = Some(status);
@@ -278,13 +278,13 @@ impl Tasks {
     ///
     /// This command and the other control commands are fenced by the DDL owner's `term`. A former owner that
     /// resumes after a stall has stale state, and must not stop work that its successor has started.
-    pub async fn cancel(&self, id: TaskId, why: TaskError, term: &OwnerTerm) -> Result<()> {
-        self.change(id, term, |task| match task.state {
+    pub async fn cancel(&self, id: TaskId, reason: TaskError, term: &OwnerTerm) -> Result<()> {
+        self.update_task(id, term, |task| match task.state {
             TaskState::Cancelling | TaskState::Reverting => Ok(()),
             state if state.is_final() => Ok(()),
             _ => {
                 task.state = TaskState::Cancelling;
-                task.error = Some(why.clone());
+                task.error = Some(reason.clone());
                 task.retry = None;
                 Ok(())
             }
@@ -293,12 +293,12 @@ impl Tasks {
     }
 
     /// Pauses the task until it is resumed. The task keeps its progress.
-    pub async fn pause(&self, id: TaskId, why: TaskError, term: &OwnerTerm) -> Result<()> {
-        self.change(id, term, |task| match task.state {
+    pub async fn pause(&self, id: TaskId, reason: TaskError, term: &OwnerTerm) -> Result<()> {
+        self.update_task(id, term, |task| match task.state {
             TaskState::Pausing | TaskState::Paused => Ok(()),
             TaskState::Pending | TaskState::Running | TaskState::Resuming => {
                 task.state = TaskState::Pausing;
-                task.error = Some(why.clone());
+                task.error = Some(reason.clone());
                 task.retry = None;
                 Ok(())
             }
@@ -312,7 +312,7 @@ impl Tasks {
     }
 
     pub async fn resume(&self, id: TaskId, term: &OwnerTerm) -> Result<()> {
-        self.change(id, term, |task| match task.state {
+        self.update_task(id, term, |task| match task.state {
             TaskState::Pending | TaskState::Running | TaskState::Resuming => Ok(()),
             TaskState::Paused => {
                 task.state = TaskState::Resuming;
@@ -329,7 +329,7 @@ impl Tasks {
 
     /// Sets the maximum number of concurrent subtasks per node. Running subtasks are not stopped.
     pub async fn set_concurrency(&self, id: TaskId, concurrency: u32, term: &OwnerTerm) -> Result<()> {
-        self.change(id, term, |task| {
+        self.update_task(id, term, |task| {
             task.concurrency = concurrency;
             Ok(())
         })
@@ -350,7 +350,7 @@ impl Tasks {
         purge::begin(&self.rows.store, txn, task).await
     }
 
-    async fn change(
+    async fn update_task(
         &self,
         id: TaskId,
         term: &OwnerTerm,
@@ -369,11 +369,11 @@ impl Tasks {
                     self.wake();
                     return Ok(());
                 }
-                Err(Error::Lost) => continue,
+                Err(Error::Conflict) => continue,
                 Err(e) => return Err(e),
             }
         }
-        Err(Error::Lost)
+        Err(Error::Conflict)
     }
 }
 

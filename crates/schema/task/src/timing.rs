@@ -18,20 +18,20 @@ impl Timing {
     }
 
     /// Returns the shortest interval at which the DDL owner reads the ledgers without being woken.
-    pub(crate) fn review(&self) -> Duration {
+    pub(crate) fn review_interval(&self) -> Duration {
         self.poll.max(self.heartbeat)
     }
 
     /// Returns the interval at which the DDL owner looks for dead nodes and stragglers. It grows with the
     /// mean duration of a subtask, so that long subtasks do not cost the owner more than short ones.
-    pub(crate) fn review_for(&self, mean_ms: Option<u64>) -> Duration {
+    pub(crate) fn review_interval_for(&self, mean_ms: Option<u64>) -> Duration {
         let mean = Duration::from_millis(mean_ms.unwrap_or(0));
-        (mean / 16).clamp(self.review(), self.review() * 16)
+        (mean / 16).clamp(self.review_interval(), self.review_interval() * 16)
     }
 
     /// Returns the shortest delay that makes a subtask a straggler. An attempt that lost against a duplicate
     /// also gets this long to stop before it is dropped.
-    pub(crate) fn patience(&self) -> Duration {
+    pub(crate) fn min_straggler_delay(&self) -> Duration {
         (self.poll * 10).max(self.heartbeat * 2)
     }
 }

@@ -69,9 +69,10 @@ impl Progress {
     /// Returns the completed fraction of a subtask's writes, from 0 to 1. The expected number of writes is
     /// scaled to the number of rows actually read.
     pub(crate) fn written(&self) -> f64 {
-        let due = self.writes_expected as f64 * self.rows as f64 / self.rows_expected.max(1) as f64;
-        match due > 0.0 {
-            true => (self.rows_written as f64 / due).min(1.0),
+        let expected_writes =
+            self.writes_expected as f64 * self.rows as f64 / self.rows_expected.max(1) as f64;
+        match expected_writes > 0.0 {
+            true => (self.rows_written as f64 / expected_writes).min(1.0),
             false => 0.0,
         }
     }
@@ -112,7 +113,7 @@ pub(crate) struct StepTotals {
     pub end_time_ms: Option<u64>,
 }
 
-fn units(fraction: f64) -> i64 {
+fn to_subtask_units(fraction: f64) -> i64 {
     (fraction * WHOLE_SUBTASK as f64).round() as i64
 }
 
@@ -120,15 +121,15 @@ impl StepTotals {
     /// Records that the progress of a subtask has grown from `before` to `after`.
     pub(crate) fn record_progress(&mut self, before: Progress, after: Progress) {
         self.progress += after.since(before);
-        self.done += units(after.done()) - units(before.done());
-        self.written += units(after.written()) - units(before.written());
+        self.done += to_subtask_units(after.done()) - to_subtask_units(before.done());
+        self.written += to_subtask_units(after.written()) - to_subtask_units(before.written());
     }
 
     /// Records the success of a subtask whose final `progress` has already been recorded.
     pub(crate) fn record_success(&mut self, progress: Progress, is_repeated: bool, end_time_ms: Option<u64>) {
         self.succeeded += 1;
         self.repeated += u32::from(is_repeated);
-        self.done += WHOLE_SUBTASK - units(progress.done());
+        self.done += WHOLE_SUBTASK - to_subtask_units(progress.done());
         self.end_time_ms = self.end_time_ms.max(end_time_ms);
     }
 

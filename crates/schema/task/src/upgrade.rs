@@ -19,8 +19,8 @@ pub(crate) async fn index_page(
     change: &mut ConditionalWrite,
     ts: Timestamp,
 ) -> Result<()> {
-    let mut range = keys::all_of_task(keys::SUBTASK, task.id);
-    range.start = keys::of_subtask(keys::SUBTASK, task.id, task.schedule.indexed_to);
+    let mut range = keys::task_range(keys::SUBTASK, task.id);
+    range.start = keys::subtask_key(keys::SUBTASK, task.id, task.schedule.indexed_to);
     let page = rows.page::<Subtask>(range, ts).await?;
     if page.is_empty() {
         task.schedule.is_indexed = true;

@@ -30,7 +30,7 @@ impl TaskKind for CountingKind {
     }
 
     fn plan(&self, _: &PlanInput<'_>) -> Result<Plan, TaskError> {
-        Ok(Plan::whole(vec![Value::Null], "one"))
+        Ok(Plan::last_page(vec![Value::Null], "one"))
     }
 
     async fn run(&self, context: SubtaskContext) -> Result<Value, TaskError> {

@@ -213,7 +213,7 @@ impl TaskKind for AnalyzeKind {
             }
         }
         let subtasks = subtasks.iter().map(|(_, together)| json!(together)).collect();
-        Ok(Plan::whole(
+        Ok(Plan::last_page(
             subtasks,
             format!("{all_bytes} bytes for {} slots", input.slots),
         ))

@@ -89,7 +89,7 @@ impl TaskKind for ShuffleKind {
         Ok(value(&ingest_range(&self.0.engine, &context, &meta).await?)?)
     }
 
-    fn is_swept(&self) -> bool {
+    fn has_periodic_cleanup(&self) -> bool {
         true
     }
 

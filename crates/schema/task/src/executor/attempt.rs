@@ -13,7 +13,7 @@ use ilmenite_store::Durability;
 use ilmenite_store::rows::ConditionalWrite;
 use serde_json::Value;
 
-use super::participation::{MAX_REWRITES, Outcome, Participation, RunningAttempt, StopReason};
+use super::participation::{MAX_WRITE_RETRIES, Outcome, Participation, RunningAttempt, StopReason};
 use crate::error::{Error, Result};
 use crate::handle::{ReportSink, SubtaskHandle};
 use crate::rows::TaskRows;
@@ -21,7 +21,7 @@ use crate::timing::Timing;
 use crate::{Subtask, SubtaskContext, SubtaskReader, Task, TaskError, TaskId, TaskKind, hold_point, metrics};
 
 /// The retry policy for recording a subtask's result. If all attempts fail, the claim becomes an orphan.
-const FINISH: RetryPolicy = RetryPolicy {
+const RECORD_RESULT_RETRY: RetryPolicy = RetryPolicy {
     max_attempts: 10,
     max_elapsed: Duration::from_secs(600),
     base_delay: Duration::from_millis(100),
@@ -145,20 +145,20 @@ impl Attempt {
 
     async fn tick(&self) {
         if let Some((StopReason::Superseded, since)) = self.running.stopped()
-            && since.elapsed() >= self.timing.patience()
+            && since.elapsed() >= self.timing.min_straggler_delay()
         {
             self.running.abort.cancel();
         }
         match self.participation.heartbeat(&self.timing).await {
             // The DDL owner has changed the ledger. The next heartbeat reads it again.
-            Ok(()) | Err(Error::Lost) => {}
+            Ok(()) | Err(Error::Conflict) => {}
             Err(error) => tracing::warn!(%error, "a subtask's progress could not be written"),
         }
     }
 
     async fn record(&self, name: &str, mut result: Result<Value, TaskError>, was_stopped: bool) {
         let progress = self.running.reported.lock().progress;
-        let mut attempts = FINISH.begin();
+        let mut attempts = RECORD_RESULT_RETRY.begin();
         loop {
             let outcome = match &result {
                 Ok(output) => Outcome::Succeeded(output),
@@ -167,7 +167,7 @@ impl Attempt {
             };
             let Err(error) = self
                 .participation
-                .settle(self.running.id, &outcome, progress)
+                .record_outcome(self.running.id, &outcome, progress)
                 .await
             else {
                 return;
@@ -176,7 +176,7 @@ impl Attempt {
             tracing::warn!(subtask = name, attempt, %error, "failed to record a subtask's result");
             // The output cannot be stored, for example because it is too large. A rerun would produce the
             // same output, so record a failure instead.
-            if result.is_ok() && error.is_lasting() {
+            if result.is_ok() && error.is_permanent() {
                 result = Err(error.into());
             } else if !attempts.wait_for_retry().await {
                 return;
@@ -195,7 +195,7 @@ struct CheckpointWriter {
 impl ReportSink for CheckpointWriter {
     async fn checkpoint(&self, checkpoint: Value) -> Result<(), TaskError> {
         let id = self.running.id;
-        for _ in 0..MAX_REWRITES {
+        for _ in 0..MAX_WRITE_RETRIES {
             let row = self.rows.subtask(self.task_id, id.subtask()).await?;
             let was_duplicated = row.as_ref().is_some_and(|row| row.value.duplicates > 0);
             let Some(row) = row.filter(|row| row.value.is_claimed_by(id.number)) else {
@@ -212,11 +212,11 @@ impl ReportSink for CheckpointWriter {
             let mut change = ConditionalWrite::default();
             change.replace(&row, &subtask).map_err(Error::from)?;
             match self.rows.commit(change, Durability::Sync).await {
-                Err(Error::Lost) => {}
+                Err(Error::Conflict) => {}
                 written => return Ok(written?),
             }
         }
-        Err(Error::Lost.into())
+        Err(Error::Conflict.into())
     }
 }
 

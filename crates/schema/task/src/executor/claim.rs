@@ -14,7 +14,7 @@ use ilmenite_store::{Durability, KeyRange, ScanOptions, Timestamp};
 use super::participation::Participation;
 use crate::error::{Error, Result};
 use crate::ledger::{AttemptState, Ledger, LedgerEntry};
-use crate::rows::gate;
+use crate::rows::claim_precondition;
 use crate::schedule::{QUEUES, Queue, QueueEntry};
 use crate::{PAGE_SUBTASKS, Progress, Subtask, SubtaskState, Task, keys, metrics};
 
@@ -49,16 +49,16 @@ pub(super) async fn claim(participation: &Participation, task: &mut Task, slots:
     if !participation.rows.load_meta(task).await? {
         return Ok(Claim::Nothing);
     }
-    let claimed = take(participation, &entry, slots, now_ms).await;
+    let claimed = claim_entry(participation, &entry, slots, now_ms).await;
     let mut scan = participation.scan.lock();
     scan.spread = match claimed {
-        Err(Error::Lost) => (scan.spread * 4 + 8).min(MAX_SPREAD),
+        Err(Error::Conflict) => (scan.spread * 4 + 8).min(MAX_SPREAD),
         _ => scan.spread * 3 / 4,
     };
     claimed
 }
 
-async fn take(
+async fn claim_entry(
     participation: &Participation,
     entry: &StoredEntry,
     slots: usize,
@@ -73,7 +73,7 @@ async fn take(
     if returned >= 2 * slots || ledger.attempts.iter().any(|entry| entry.error().is_some()) {
         return Ok(Claim::Nothing);
     }
-    let mut change = ConditionalWrite::guarded(gate(id));
+    let mut change = ConditionalWrite::guarded(claim_precondition(id));
     change.remove(entry);
     let entry = &entry.value;
     let row = rows.subtask(id, (entry.step, entry.ordinal)).await?;
@@ -139,8 +139,8 @@ impl QueueSearch<'_> {
         self.skip_claimed().await?;
         for queue in QUEUES {
             let scan = *self.participation.scan.lock();
-            let end = self.task.schedule.queue_ends.of(queue);
-            let head = self.entries(queue, scan.starts.of(queue)..end, 1).await?.pop();
+            let end = self.task.schedule.queue_ends.get(queue);
+            let head = self.entries(queue, scan.starts.get(queue)..end, 1).await?.pop();
             let start = head
                 .as_ref()
                 .map_or(Ok(end), |head| keys::last_number(&head.key))?;
@@ -152,7 +152,7 @@ impl QueueSearch<'_> {
             };
             if offset > 0
                 && let Some(entry) = self.entries(queue, start + offset..end, 1).await?.pop()
-                && self.suits(&entry.value).await?
+                && self.should_claim(&entry.value).await?
             {
                 return Ok(Some(entry));
             }
@@ -160,7 +160,7 @@ impl QueueSearch<'_> {
             while let Some(last) = page.last() {
                 let next = keys::last_number(&last.key)? + 1;
                 for entry in page {
-                    if self.suits(&entry.value).await? {
+                    if self.should_claim(&entry.value).await? {
                         return Ok(Some(entry));
                     }
                 }
@@ -175,14 +175,14 @@ impl QueueSearch<'_> {
     async fn skip_claimed(&mut self) -> Result<()> {
         let (schedule, participation) = (&self.task.schedule, self.participation);
         let mut starts = participation.scan.lock().starts;
-        let is_new = starts.of(Queue::Planned) == 0;
+        let is_new = starts.get(Queue::Planned) == 0;
         starts.advance_to(schedule.queue_starts);
-        if is_new && schedule.queue_ends.of(Queue::Planned) > PAGE_SUBTASKS as u64 {
+        if is_new && schedule.queue_ends.get(Queue::Planned) > PAGE_SUBTASKS as u64 {
             let options = ScanOptions {
                 limit: SAMPLED_LEDGERS,
                 ..ScanOptions::default()
             };
-            let (range, ts) = (keys::all_of_task(keys::LEDGER, self.task.id), self.ts().await?);
+            let (range, ts) = (keys::task_range(keys::LEDGER, self.task.id), self.ts().await?);
             for ledger in scan_at::<Ledger>(&participation.rows.store, range, ts, options).await? {
                 starts.advance_to(ledger.value.queue_starts);
             }
@@ -214,7 +214,7 @@ impl QueueSearch<'_> {
     }
 
     /// Returns whether this node should take `entry`.
-    async fn suits(&mut self, entry: &QueueEntry) -> Result<bool> {
+    async fn should_claim(&mut self, entry: &QueueEntry) -> Result<bool> {
         let (rows, task) = (&self.participation.rows, self.task);
         if entry.duplicate_of.is_some() {
             // A node that runs a straggler is probably slow itself.
@@ -234,6 +234,6 @@ impl QueueSearch<'_> {
             self.nodes = Some(rows.live_nodes().await?);
         }
         let mut nodes = self.nodes.iter().flatten();
-        Ok(!nodes.any(|node| node.id == *best && task.takes(&node.service_scope, &node.local_id)))
+        Ok(!nodes.any(|node| node.id == *best && task.may_run_on(&node.service_scope, &node.local_id)))
     }
 }

@@ -28,7 +28,7 @@ use crate::timing::Timing;
 use crate::{Progress, Subtask, SubtaskState, Task, TaskError, TaskId, keys, metrics};
 
 /// The number of times that a write is repeated because one of its rows had changed.
-pub(super) const MAX_REWRITES: u32 = 8;
+pub(super) const MAX_WRITE_RETRIES: u32 = 8;
 
 /// The reason why a running attempt was asked to stop. A later variant overrides an earlier one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,10 +54,10 @@ pub(super) struct RunningAttempt {
 }
 
 impl RunningAttempt {
-    pub(super) fn stop(&self, why: StopReason) {
+    pub(super) fn stop(&self, reason: StopReason) {
         let mut stop = self.stop.lock();
-        if stop.is_none_or(|(earlier, _)| earlier < why) {
-            *stop = Some((why, Instant::now()));
+        if stop.is_none_or(|(earlier, _)| earlier < reason) {
+            *stop = Some((reason, Instant::now()));
         }
         self.cancel.cancel();
     }
@@ -116,7 +116,7 @@ pub(super) struct Participation {
     running: Mutex<BTreeMap<AttemptId, Arc<RunningAttempt>>>,
     heartbeat: Mutex<HeartbeatClock>,
     /// Whether the ledger has results for which the DDL owner has not been woken.
-    has_news: AtomicBool,
+    has_unreported_results: AtomicBool,
 }
 
 impl Participation {
@@ -136,7 +136,7 @@ impl Participation {
                 step: None,
                 since: Instant::now(),
             }),
-            has_news: AtomicBool::new(false),
+            has_unreported_results: AtomicBool::new(false),
         }
     }
 
@@ -178,8 +178,8 @@ impl Participation {
             .any(|attempt| attempt.stopped().is_none())
     }
 
-    pub(super) fn take_news(&self) -> bool {
-        self.has_news.swap(false, Ordering::AcqRel)
+    pub(super) fn take_unreported_results(&self) -> bool {
+        self.has_unreported_results.swap(false, Ordering::AcqRel)
     }
 
     fn key(&self) -> Bytes {
@@ -248,11 +248,11 @@ impl Participation {
             (orphans, is_waiting)
         };
         for orphan in &orphans {
-            self.settle(*orphan, &Outcome::HandedBack, Progress::default())
+            self.record_outcome(*orphan, &Outcome::HandedBack, Progress::default())
                 .await?;
         }
         for attempt in self.attempts() {
-            if task.schedule.is_contested(attempt.id) {
+            if task.schedule.may_have_duplicates(attempt.id) {
                 let row = self.rows.subtask(self.task_id, attempt.id.subtask()).await?;
                 if row.is_none_or(|row| row.value.state != SubtaskState::Running) {
                     attempt.stop(StopReason::Superseded);
@@ -310,30 +310,35 @@ impl Participation {
 
     /// Records the end of an attempt, and wakes the nodes that must react. It is safe to repeat after an
     /// error.
-    pub(super) async fn settle(
+    pub(super) async fn record_outcome(
         &self,
         id: AttemptId,
         outcome: &Outcome<'_>,
         progress: Progress,
     ) -> Result<()> {
-        let mut rewrites = 0;
+        let mut retries = 0;
         let was_duplicated = loop {
-            match self.try_settle(id, outcome, progress).await {
-                Err(Error::Lost) if rewrites < MAX_REWRITES => rewrites += 1,
-                settled => break settled?,
+            match self.try_record_outcome(id, outcome, progress).await {
+                Err(Error::Conflict) if retries < MAX_WRITE_RETRIES => retries += 1,
+                result => break result?,
             }
         };
         match outcome {
             // The other attempt is on another node, which must stop it.
             _ if was_duplicated => self.rows.notify(),
-            Outcome::Succeeded(_) => self.has_news.store(true, Ordering::Release),
+            Outcome::Succeeded(_) => self.has_unreported_results.store(true, Ordering::Release),
             Outcome::Failed(..) | Outcome::HandedBack => self.rows.notify_owner(),
         }
         Ok(())
     }
 
     /// Returns whether it changed a subtask that had been duplicated.
-    async fn try_settle(&self, id: AttemptId, outcome: &Outcome<'_>, progress: Progress) -> Result<bool> {
+    async fn try_record_outcome(
+        &self,
+        id: AttemptId,
+        outcome: &Outcome<'_>,
+        progress: Progress,
+    ) -> Result<bool> {
         let now_ms = self.rows.now_ms().await?;
         let mut cache = self.ledger.lock().await;
         let mut next = self.load(&mut cache).await?.value.clone();
@@ -344,12 +349,12 @@ impl Participation {
         let mut entry = next.attempts.remove(at);
         let mut change = ConditionalWrite::default();
         // An attempt that a duplicate has replaced can still win by succeeding first.
-        let decides = |subtask: &Subtask| match outcome {
+        let is_decisive = |subtask: &Subtask| match outcome {
             Outcome::Succeeded(_) => subtask.state == SubtaskState::Running,
             _ => subtask.is_claimed_by(id.number),
         };
         let row = self.rows.subtask(self.task_id, id.subtask()).await?;
-        let row = row.filter(|row| decides(&row.value));
+        let row = row.filter(|row| is_decisive(&row.value));
         let mut is_retry = false;
         if let Some(row) = &row {
             let mut subtask = row.value.clone();
@@ -360,7 +365,7 @@ impl Participation {
             if let Outcome::Succeeded(output) = outcome {
                 totals.record_success(subtask.progress, subtask.attempt > 1, Some(now_ms));
                 change.put(
-                    keys::of_subtask(keys::OUTPUT, self.task_id, id.subtask()),
+                    keys::subtask_key(keys::OUTPUT, self.task_id, id.subtask()),
                     encode(*output)?,
                 );
                 subtask.state = SubtaskState::Succeed;

@@ -27,7 +27,7 @@ pub(super) async fn decide(context: &SchedulerContext, mut task: StoredTask) -> 
     let rows = &context.rows;
     let ts = rows.store.timestamp().await?;
     if !task.value.schedule.is_indexed {
-        let (mut change, mut next) = (context.change()?, task.value.clone());
+        let (mut change, mut next) = (context.begin_write()?, task.value.clone());
         upgrade::index_page(rows, &mut next, &mut change, ts).await?;
         rows.commit_task(change, &mut task, next).await?;
         rows.notify();
@@ -46,17 +46,17 @@ pub(super) async fn decide(context: &SchedulerContext, mut task: StoredTask) -> 
         now_ms: ts.millis(),
     };
     let verdict = advance(&mut review).await?;
-    let crowd = review.ledgers.len().saturating_sub(UNTHROTTLED_LEDGERS) as u32;
+    let excess_ledgers = review.ledgers.len().saturating_sub(UNTHROTTLED_LEDGERS) as u32;
     drop(review);
-    if crowd > 0 && matches!(verdict, Verdict::Wait(_)) {
-        tokio::time::sleep(PAUSE_PER_LEDGER * crowd).await;
+    if excess_ledgers > 0 && matches!(verdict, Verdict::Wait(_)) {
+        tokio::time::sleep(PAUSE_PER_LEDGER * excess_ledgers).await;
     }
     Ok(verdict)
 }
 
 async fn advance(review: &mut Review<'_>) -> Result<Verdict> {
     let mut next = review.task.value.clone();
-    let wait = Verdict::Wait(review.context.timing.review());
+    let wait = Verdict::Wait(review.context.timing.review_interval());
     match next.state {
         TaskState::Pending | TaskState::Running => return advance_running(review).await,
         TaskState::Pausing | TaskState::Reverting if review.running() > 0 => return Ok(wait),
@@ -85,8 +85,8 @@ async fn advance_running(review: &mut Review<'_>) -> Result<Verdict> {
     let is_complete = steps.is_some_and(|steps| task.schedule.next_step >= steps) && review.unfinished() == 0;
     let ends_with_its_node = review.kind().is_some_and(|kind| kind.ends_with_its_node());
     if ends_with_its_node && task.pinned_node.is_some() && review.eligible_nodes().next().is_none() {
-        let gone = "the node that holds the task's local files has left the cluster";
-        return planning::fail(review, TaskError::new(ErrorClass::Permanent, gone)).await;
+        let message = "the node that holds the task's local files has left the cluster";
+        return planning::fail(review, TaskError::new(ErrorClass::Permanent, message)).await;
     }
     // Pause if an operator can fix every failure, such as an exhausted resource. Any other failure makes the
     // task revert.
@@ -103,9 +103,9 @@ async fn advance_running(review: &mut Review<'_>) -> Result<Verdict> {
         // The losing attempt of a duplicated subtask must stop before the cleanup. Its node may not know yet,
         // because a worker cannot wake other workers.
         review.context.rows.catalog.wake_others(Topic::Tasks);
-        return Ok(Verdict::Wait(timing.review()));
+        return Ok(Verdict::Wait(timing.review_interval()));
     }
-    let mut wait = timing.review_for(review.step_totals().mean_ms());
+    let mut wait = timing.review_interval_for(review.step_totals().mean_ms());
     wait = wait.min(requeue::requeue_all(review).await?.unwrap_or(wait));
     export_backlog(review);
     if review.task.value.schedule.plans_ahead || review.unfinished() == 0 {
@@ -151,7 +151,7 @@ async fn finish(review: &mut Review<'_>, state: TaskState) -> Result<Verdict> {
         .as_ref()
         .is_some_and(|error| error.class == ErrorClass::Cancelled);
     let cleaned = match review.kind() {
-        Some(kind) if is_cancelled && kind.is_swept() => {
+        Some(kind) if is_cancelled && kind.has_periodic_cleanup() => {
             let cleaned = tokio::time::timeout(CANCELLED_CLEANUP_TIMEOUT, kind.clean_up(&next)).await;
             cleaned.unwrap_or_else(|_| {
                 tracing::warn!(
@@ -183,7 +183,7 @@ async fn finish(review: &mut Review<'_>, state: TaskState) -> Result<Verdict> {
         }
     }
     (next.state, next.end_time_ms) = (state, Some(now_ms));
-    let mut change = context.change()?;
+    let mut change = context.begin_write()?;
     for ledger in &review.ledgers {
         ledger.value.fold_into(&mut next);
         change.remove(ledger);

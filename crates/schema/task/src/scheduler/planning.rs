@@ -28,10 +28,10 @@ pub(super) async fn plan(review: &mut Review<'_>) -> Result<Verdict> {
     let (context, began) = (review.context, Instant::now());
     let mut cursor: Option<Value> = None;
     if review.task.value.schedule.has_cursor {
-        let key = keys::of_task(keys::CURSOR, review.task.value.id);
+        let key = keys::task_key(keys::CURSOR, review.task.value.id);
         let row = read::<Value>(&context.rows.store, key).await?;
         // Only a later version of the task's row comes without the cursor.
-        cursor = Some(row.ok_or(Error::Lost)?.value);
+        cursor = Some(row.ok_or(Error::Conflict)?.value);
     }
     loop {
         let (step, page) = match next_page(review, kind, cursor.as_ref()).await {
@@ -42,11 +42,11 @@ pub(super) async fn plan(review: &mut Review<'_>) -> Result<Verdict> {
         match store_page(review, kind, step, page).await {
             // The page cannot be stored, for example because a subtask is too large. Planning again would
             // produce the same page, so treat this as a planning failure.
-            Err(error) if error.is_lasting() => return fail(review, error.into()).await,
+            Err(error) if error.is_permanent() => return fail(review, error.into()).await,
             stored => stored?,
         }
         match next {
-            NextPage::Now(next) if began.elapsed() < context.timing.review() => cursor = Some(next),
+            NextPage::Now(next) if began.elapsed() < context.timing.review_interval() => cursor = Some(next),
             _ => return Ok(Verdict::Again),
         }
     }
@@ -116,7 +116,7 @@ async fn next_page(
 /// and the new end of the queue. Until then its rows are ignored, and a repeated plan overwrites them.
 async fn store_page(review: &mut Review<'_>, kind: &dyn TaskKind, step: usize, page: Plan) -> Result<()> {
     let (context, mut next) = (review.context, review.task.value.clone());
-    let (mut change, mut rows, mut bytes) = (context.change()?, 0, 0);
+    let (mut change, mut rows, mut bytes) = (context.begin_write()?, 0, 0);
     let has_subtasks = !page.subtasks.is_empty();
     if has_subtasks && next.step != Some(step) {
         next.schedule.pass = Pass::default();
@@ -132,7 +132,7 @@ async fn store_page(review: &mut Review<'_>, kind: &dyn TaskKind, step: usize, p
             let mut unpublished = review.task.value.clone();
             unpublished.schedule.revision += 1;
             review.commit(change, unpublished).await?;
-            (change, rows, bytes) = (context.change()?, 0, 0);
+            (change, rows, bytes) = (context.begin_write()?, 0, 0);
         }
         let ordinal = next.planned(step);
         let entry = QueueEntry {
@@ -143,11 +143,11 @@ async fn store_page(review: &mut Review<'_>, kind: &dyn TaskKind, step: usize, p
         };
         let row = encode(&Subtask::pending(next.id, step, ordinal, meta))?;
         (rows, bytes) = (rows + 1, bytes + row.len());
-        change.put(keys::of_subtask(keys::SUBTASK, next.id, (step, ordinal)), row);
+        change.put(keys::subtask_key(keys::SUBTASK, next.id, (step, ordinal)), row);
         enqueue(&mut change, &mut next, Queue::Planned, &entry)?;
         next.set_planned(step, ordinal + 1);
     }
-    let (key, schedule) = (keys::of_task(keys::CURSOR, next.id), &mut next.schedule);
+    let (key, schedule) = (keys::task_key(keys::CURSOR, next.id), &mut next.schedule);
     match &page.next {
         NextPage::None if schedule.has_cursor => change.delete(key),
         NextPage::None => {}

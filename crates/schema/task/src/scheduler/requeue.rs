@@ -17,7 +17,7 @@ use crate::{Subtask, SubtaskState, Task, TaskState};
 /// The number of times that a live node's ledger is read again because the node wrote it concurrently.
 const MAX_REREADS: u32 = 4;
 /// The delay before the next decision if a ledger kept changing.
-const CONTENDED: Duration = Duration::from_millis(50);
+const CONTENTION_DELAY: Duration = Duration::from_millis(50);
 
 /// Requeues all subtasks that are due. Returns the time until more are due, or `None` if none is waiting.
 pub(super) async fn requeue_all(review: &mut Review<'_>) -> Result<Option<Duration>> {
@@ -31,7 +31,7 @@ pub(super) async fn requeue_all(review: &mut Review<'_>) -> Result<Option<Durati
     for ledger in &review.ledgers {
         for entry in &ledger.value.attempts {
             let until_due = match is_due(review, ledger, entry) {
-                true => Some(CONTENDED),
+                true => Some(CONTENTION_DELAY),
                 false => entry
                     .due_ms()
                     .map(|due| Duration::from_millis(due - review.now_ms)),
@@ -63,7 +63,7 @@ async fn requeue_ledgers(review: &mut Review<'_>) -> Result<()> {
             }
             match requeue(review, at).await {
                 // A dead node's ledger is not read again here. If it has changed, the node has rejoined.
-                Err(Error::Lost) if is_live => {}
+                Err(Error::Conflict) if is_live => {}
                 result => {
                     result?;
                     break;
@@ -71,10 +71,10 @@ async fn requeue_ledgers(review: &mut Review<'_>) -> Result<()> {
             }
             let task = rows.task(review.task.value.id).await?;
             if task.is_none_or(|task| task.raw != review.task.raw) {
-                return Err(Error::Lost);
+                return Err(Error::Conflict);
             }
             let ledger = read::<Ledger>(&rows.store, review.ledgers[at].key.clone()).await?;
-            review.ledgers[at] = ledger.ok_or(Error::Lost)?;
+            review.ledgers[at] = ledger.ok_or(Error::Conflict)?;
         }
     }
     Ok(())
@@ -83,7 +83,7 @@ async fn requeue_ledgers(review: &mut Review<'_>) -> Result<()> {
 /// Requeues the due subtasks of one ledger. Deletes the ledger if it becomes empty and its node is dead.
 async fn requeue(review: &mut Review<'_>, at: usize) -> Result<()> {
     let (rows, stored) = (&review.context.rows, review.ledgers[at].clone());
-    let (mut change, mut task) = (review.context.change()?, review.task.value.clone());
+    let (mut change, mut task) = (review.context.begin_write()?, review.task.value.clone());
     let mut ledger = stored.value.clone();
     let (due, waiting): (Vec<_>, Vec<_>) = std::mem::take(&mut ledger.attempts)
         .into_iter()
@@ -93,7 +93,7 @@ async fn requeue(review: &mut Review<'_>, at: usize) -> Result<()> {
         let Some(row) = rows.subtask(task.id, entry.id.subtask()).await? else {
             continue;
         };
-        let Some(subtask) = released(&mut task, &entry, &row.value) else {
+        let Some(subtask) = requeued_subtask(&mut task, &entry, &row.value) else {
             continue;
         };
         change.replace(&row, &subtask)?;
@@ -120,7 +120,7 @@ async fn requeue(review: &mut Review<'_>, at: usize) -> Result<()> {
 }
 
 /// Returns the subtask as it is requeued, or `None` if another attempt has replaced the one in `entry`.
-fn released(task: &mut Task, entry: &LedgerEntry, stored: &Subtask) -> Option<Subtask> {
+fn requeued_subtask(task: &mut Task, entry: &LedgerEntry, stored: &Subtask) -> Option<Subtask> {
     if stored.attempt != entry.id.number || stored.state == SubtaskState::Succeed {
         return None;
     }

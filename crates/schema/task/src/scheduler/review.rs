@@ -30,7 +30,7 @@ pub(super) struct SchedulerContext {
 
 impl SchedulerContext {
     /// Starts a write that commits only during this node's term as the DDL owner.
-    pub(super) fn change(&self) -> Result<ConditionalWrite> {
+    pub(super) fn begin_write(&self) -> Result<ConditionalWrite> {
         let term = self.rows.catalog.owner_term().ok_or(Error::NotOwner)?;
         Ok(ConditionalWrite::guarded(term.guard()))
     }
@@ -72,7 +72,7 @@ impl<'a> Review<'a> {
         let task = &self.task.value;
         self.nodes
             .iter()
-            .filter(|node| task.takes(&node.service_scope, &node.local_id))
+            .filter(|node| task.may_run_on(&node.service_scope, &node.local_id))
     }
 
     /// Returns the number of attempts that are running on live nodes.
@@ -100,7 +100,7 @@ impl<'a> Review<'a> {
 
     /// Stores `next` as the task's row, and wakes all nodes.
     pub(super) async fn transition(&mut self, next: Task) -> Result<Verdict> {
-        self.commit(self.context.change()?, next).await?;
+        self.commit(self.context.begin_write()?, next).await?;
         self.context.rows.notify();
         Ok(Verdict::Again)
     }

@@ -18,8 +18,8 @@ use crate::totals::StepTotals;
 const MAX_DUPLICATES: u32 = 2;
 /// The maximum length of the list of stragglers in the task's row.
 const MAX_STRAGGLERS: usize = 256;
-/// The multiple of `Timing::patience` after which an attempt without progress is a straggler, if no subtask
-/// of its step has succeeded that it could be compared with.
+/// The multiple of `Timing::min_straggler_delay` after which an attempt without progress is a straggler, if
+/// no subtask of its step has succeeded that it could be compared with.
 const STALLED_WITHOUT_PEERS: u64 = 30;
 
 /// Updates the task's list of stragglers, and queues an offer for each new one while slots are idle.
@@ -36,18 +36,18 @@ pub(super) async fn offer(review: &mut Review<'_>) -> Result<()> {
         .stragglers
         .retain(|id| latest.contains_key(&id.subtask()));
     latest.retain(|(step, _), _| Some(*step) == next.step);
-    let mut change = review.context.change()?;
+    let mut change = review.context.begin_write()?;
     let step = next.step.unwrap_or(0);
     let is_queue_empty = review.unfinished() as usize <= latest.len();
     if is_queue_empty && review.kind().is_some_and(|kind| kind.may_overlap(&next, step)) {
-        let (totals, patience_ms) = (
+        let (totals, min_delay_ms) = (
             review.step_totals(),
-            review.context.timing.patience().as_millis() as u64,
+            review.context.timing.min_straggler_delay().as_millis() as u64,
         );
         let is_offered = |entry: &&LedgerEntry| next.schedule.stragglers.contains(&entry.id);
         let (offered, mut slow): (Vec<&LedgerEntry>, Vec<&LedgerEntry>) =
             latest.into_values().partition(is_offered);
-        slow.retain(|entry| is_straggler(entry, &totals, review.now_ms, patience_ms));
+        slow.retain(|entry| is_straggler(entry, &totals, review.now_ms, min_delay_ms));
         slow.sort_by_key(|entry| (entry.start_ms, entry.id));
         let free = idle_slots(review, &slow, &offered).saturating_sub(offered.len());
         let free = free.min(MAX_STRAGGLERS.saturating_sub(next.schedule.stragglers.len()));
@@ -101,16 +101,16 @@ fn idle_slots(review: &Review<'_>, slow: &[&LedgerEntry], offered: &[&LedgerEntr
 
 /// Returns whether an attempt has stopped making progress, or would take much longer to finish than a new
 /// attempt at the speed of its peers. `peers` are the totals of its step.
-fn is_straggler(entry: &LedgerEntry, peers: &StepTotals, now_ms: u64, patience_ms: u64) -> bool {
+fn is_straggler(entry: &LedgerEntry, peers: &StepTotals, now_ms: u64, min_delay_ms: u64) -> bool {
     let elapsed_ms = now_ms.saturating_sub(entry.start_ms);
     let stalled_ms = now_ms.saturating_sub(entry.advanced_ms);
     // A throttled attempt is slow on purpose.
     let is_throttled = entry.bottleneck == Some(Bottleneck::WriteSpeed);
-    if entry.duplicates >= MAX_DUPLICATES || elapsed_ms < patience_ms || is_throttled {
+    if entry.duplicates >= MAX_DUPLICATES || elapsed_ms < min_delay_ms || is_throttled {
         return false;
     }
     let Some(mean_ms) = peers.mean_ms() else {
-        return stalled_ms >= patience_ms * STALLED_WITHOUT_PEERS;
+        return stalled_ms >= min_delay_ms * STALLED_WITHOUT_PEERS;
     };
     // A subtask with more rows than its peers is expected to take longer.
     let size = match (entry.progress.rows_expected, peers.progress.rows_expected) {
@@ -119,14 +119,14 @@ fn is_straggler(entry: &LedgerEntry, peers: &StepTotals, now_ms: u64, patience_m
     };
     let expected_ms = mean_ms as f64 * size;
     let done = entry.progress.done();
-    let is_stalled = stalled_ms as f64 > expected_ms.max(patience_ms as f64);
+    let is_stalled = stalled_ms as f64 > expected_ms.max(min_delay_ms as f64);
     if done <= 0.0 || done >= 1.0 {
         // The counters do not show how much is left.
         return elapsed_ms as f64 > 3.0 * expected_ms.max(mean_ms as f64);
     }
     let remaining_ms = elapsed_ms as f64 * (1.0 - done) / done;
     let repeat_ms = expected_ms * (1.0 - f64::from(entry.checkpointed_percent) / 100.0);
-    is_stalled || remaining_ms > (2.0 * repeat_ms).max(patience_ms as f64)
+    is_stalled || remaining_ms > (2.0 * repeat_ms).max(min_delay_ms as f64)
 }
 
 #[cfg(test)]

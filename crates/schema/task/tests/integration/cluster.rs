@@ -179,7 +179,7 @@ impl Cluster {
         catalog.set_wake_transport(self.transport.clone());
         let mut config = TasksConfig::new(store, catalog.clone(), slots);
         (config.poll, config.heartbeat) = (self.interval, self.interval);
-        config.place = SubtaskPlacement::Runtime;
+        config.placement = SubtaskPlacement::Runtime;
         Node {
             tasks: Tasks::start(config, vec![Arc::new(kind.clone())]),
             catalog,

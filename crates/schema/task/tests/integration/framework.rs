@@ -74,7 +74,7 @@ impl TaskKind for TestTaskKind {
         }
         let n = input.task.meta[input.step].as_u64().unwrap_or(0);
         let subtasks = (0..n).map(|i| json!({ "i": i, "from": input.facts })).collect();
-        Ok(Plan::whole(subtasks, format!("{n} asked for")))
+        Ok(Plan::last_page(subtasks, format!("{n} asked for")))
     }
 
     async fn run(&self, context: SubtaskContext) -> Result<Value, TaskError> {

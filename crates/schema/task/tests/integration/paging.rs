@@ -15,7 +15,7 @@ use crate::cluster::{Cluster, FAST, NEVER, ScriptedKind, until};
 fn page(subtasks: Vec<Value>, next: NextPage) -> Plan {
     Plan {
         next,
-        ..Plan::whole(subtasks, "")
+        ..Plan::last_page(subtasks, "")
     }
 }
 

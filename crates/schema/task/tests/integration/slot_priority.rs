@@ -35,7 +35,7 @@ impl TaskKind for GatedKind {
     }
 
     fn plan(&self, _: &PlanInput<'_>) -> Result<Plan, TaskError> {
-        Ok(Plan::whole(vec![Value::Null; 2], "always two"))
+        Ok(Plan::last_page(vec![Value::Null; 2], "always two"))
     }
 
     async fn run(&self, _: SubtaskContext) -> Result<Value, TaskError> {

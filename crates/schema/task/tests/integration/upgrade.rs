@@ -62,7 +62,7 @@ fn kind() -> ScriptedKind {
         }
         .boxed()
     });
-    kind.plan = Arc::new(|input| Plan::whole(vec![input.facts.clone()], ""));
+    kind.plan = Arc::new(|input| Plan::last_page(vec![input.facts.clone()], ""));
     kind
 }
 
