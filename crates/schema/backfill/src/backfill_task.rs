@@ -10,7 +10,7 @@ use ilmenite_task::{Cleanup, GatherInput, Plan, PlanInput, SubtaskContext, Task,
 use serde_json::Value;
 
 use crate::meta::{
-    BACKFILL_KIND, BuildMeta, MERGE_STEP, READ_STEP, RESOLVING_KIND, RESOLVING_STEPS, SORT_STEPS, value,
+    BACKFILL_KIND, BuildMeta, MERGE_STEP, READ_STEP, RESOLVING_KIND, RESOLVING_STEPS, SORT_STEPS, to_value,
 };
 use crate::plan::PlanPage;
 use crate::scan_plan::plan_read;
@@ -19,7 +19,7 @@ use crate::{Backfill, conflict_resolution, ingest, merge, read};
 
 pub struct BackfillKind {
     pub engine: Arc<Backfill>,
-    pub resolves: bool,
+    pub resolves_duplicates: bool,
 }
 
 const STEPS: [&str; 6] = {
@@ -30,7 +30,7 @@ const STEPS: [&str; 6] = {
 #[async_trait]
 impl TaskKind for BackfillKind {
     fn name(&self) -> &'static str {
-        if self.resolves {
+        if self.resolves_duplicates {
             RESOLVING_KIND
         } else {
             BACKFILL_KIND
@@ -38,7 +38,11 @@ impl TaskKind for BackfillKind {
     }
 
     fn steps(&self) -> &'static [&'static str] {
-        &STEPS[if self.resolves { 0 } else { RESOLVING_STEPS.len() }..]
+        &STEPS[if self.resolves_duplicates {
+            0
+        } else {
+            RESOLVING_STEPS.len()
+        }..]
     }
 
     /// Every attempt writes its objects under its own prefix, and ingests the same entries at the same
@@ -58,14 +62,14 @@ impl TaskKind for BackfillKind {
     }
 
     async fn gather(&self, input: &GatherInput<'_>) -> Result<Value, TaskError> {
-        let meta = meta_of_step(input.task, input.step)?;
+        let meta = meta_for_step(input.task, input.step)?;
         self.engine.load_models(&meta).await?;
         let page = match input.step {
             READ_STEP => plan_read(self.engine.store(), input, &meta).await?,
             step if step % SORT_STEPS == READ_STEP => conflict_resolution::plan_reading(input).await?,
             _ => plan_sort(&self.engine, input, &meta).await?,
         };
-        Ok(value(&page)?)
+        Ok(to_value(&page)?)
     }
 
     fn plan(&self, input: &PlanInput<'_>) -> Result<Plan, TaskError> {
@@ -73,7 +77,7 @@ impl TaskKind for BackfillKind {
     }
 
     async fn run(&self, context: SubtaskContext) -> Result<Value, TaskError> {
-        let (engine, meta) = (&self.engine, meta_of_step(&context.task, context.subtask.step)?);
+        let (engine, meta) = (&self.engine, meta_for_step(&context.task, context.subtask.step)?);
         engine.load_models(&meta).await?;
         match context.subtask.step % SORT_STEPS {
             READ_STEP => read::run(engine, &context, &meta).await,
@@ -102,10 +106,10 @@ impl TaskKind for BackfillKind {
 }
 
 /// Returns the description of the build as it applies to one step of its task.
-fn meta_of_step(task: &Task, step: usize) -> Result<Arc<BuildMeta>, TaskError> {
+fn meta_for_step(task: &Task, step: usize) -> Result<Arc<BuildMeta>, TaskError> {
     let meta = task.meta.parsed::<BuildMeta>()?;
-    Ok(match step < meta.steps_before() {
-        true => Arc::new(meta.of_conflicts()),
+    Ok(match step < meta.steps_before_read() {
+        true => Arc::new(meta.for_conflict_search()),
         false => meta,
     })
 }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::engine::{Backfill, CHECKPOINT_INTERVAL};
-use crate::meta::{cancelled, parse, value};
+use crate::meta::{cancelled, parse, to_value};
 
 /// Returns the state that an earlier attempt recorded, or the default for a first attempt.
 pub(crate) fn restore<T: DeserializeOwned + Default>(context: &SubtaskContext) -> Result<T, TaskError> {
@@ -36,18 +36,18 @@ impl<'a> Checkpoints<'a> {
     }
 
     pub(crate) fn is_due(&self) -> bool {
-        self.context.pausing.is_cancelled() || self.has_waited(1.0)
+        self.context.pausing.is_cancelled() || self.intervals_elapsed(1.0)
     }
 
     /// Returns whether this many intervals have passed since the start or the last checkpoint.
-    pub(crate) fn has_waited(&self, intervals: f64) -> bool {
+    pub(crate) fn intervals_elapsed(&self, intervals: f64) -> bool {
         self.last.elapsed() >= self.interval.mul_f64(intervals)
     }
 
     /// Records `state`. Everything that it refers to must be stored already. Fails afterwards if the task
     /// is pausing, so that the subtask stops without losing work.
     pub(crate) async fn record(&mut self, state: &(impl Serialize + Sync)) -> Result<(), TaskError> {
-        self.context.report.checkpoint(value(state)?).await?;
+        self.context.report.checkpoint(to_value(state)?).await?;
         self.last = Instant::now();
         match self.context.pausing.is_cancelled() {
             true => Err(cancelled()),
@@ -67,7 +67,7 @@ pub(crate) struct ScanPosition {
 
 impl ScanPosition {
     /// Returns the unread part of the first range that has one.
-    pub(crate) fn rest_of(&mut self, ranges: &[KeyRange]) -> Option<KeyRange> {
+    pub(crate) fn remaining_range(&mut self, ranges: &[KeyRange]) -> Option<KeyRange> {
         loop {
             let mut rest = ranges.get(self.range)?.clone();
             rest.start = rest.start.max(self.next_key.clone());
@@ -79,7 +79,7 @@ impl ScanPosition {
     }
 
     /// Moves past the keys of `batch`.
-    pub(crate) fn pass(&mut self, batch: &KvBatch) {
+    pub(crate) fn advance_past(&mut self, batch: &KvBatch) {
         if let Some(last) = batch.len().checked_sub(1) {
             self.next_key = key_successor(batch.key(last));
         }

@@ -14,7 +14,7 @@ use ilmenite_task::TaskError;
 use super::meta::{BuildMeta, COPIES};
 
 /// Builds the conflict report for index entries that have the same key but belong to different rows.
-fn conflict_of(
+fn index_conflict(
     table: &TableInfo,
     index: &IndexInfo,
     codec: &IndexCodec,
@@ -43,7 +43,7 @@ fn conflict_of(
 
 /// Builds the conflict report for rows that have the same clustered primary key. `row` is the stored value of
 /// one of these rows.
-fn conflict_of_rows(table: &TableInfo, handle: &Handle, row: &Bytes) -> Result<Conflict> {
+fn primary_key_conflict(table: &TableInfo, handle: &Handle, row: &Bytes) -> Result<Conflict> {
     let columns: Vec<_> = table.columns.iter().map(row_column).collect::<Result<_, _>>()?;
     let decoder = RowDecoder::new(&columns, &handle_layout(table)?)?;
     let mut datums = Vec::new();
@@ -64,12 +64,12 @@ const PRIMARY: &str = "PRIMARY";
 /// Builds the conflict reports for a sort of whole rows together with their index entries. Two rows with the
 /// same primary key can also produce identical entries in other indexes. Such follow-on duplicates are
 /// reported only if the sort recorded no other duplicate.
-fn conflicts_of_rows(table: &TableInfo, duplicates: &Duplicates) -> Result<Vec<Conflict>> {
-    let (mut conflicts, mut echoes) = (Vec::new(), Vec::new());
+fn import_conflicts(table: &TableInfo, duplicates: &Duplicates) -> Result<Vec<Conflict>> {
+    let (mut conflicts, mut implied_conflicts) = (Vec::new(), Vec::new());
     for sample in &duplicates.samples {
         let index_id = match decode_table_key(&sample.key)? {
             TableKey::Record { handle, .. } => {
-                conflicts.push(conflict_of_rows(table, &handle.to_owned(), &sample.first)?);
+                conflicts.push(primary_key_conflict(table, &handle.to_owned(), &sample.first)?);
                 continue;
             }
             TableKey::Index { index_id, .. } => index_id,
@@ -83,16 +83,20 @@ fn conflicts_of_rows(table: &TableInfo, duplicates: &Duplicates) -> Result<Vec<C
         if handle == codec.handle_of(&sample.key, &sample.second)? {
             let mut row = Vec::new();
             RowWriter::new().finish(&mut row);
-            echoes.push(conflict_of_rows(table, &handle, &row.into())?);
+            implied_conflicts.push(primary_key_conflict(table, &handle, &row.into())?);
         } else {
             let entries = [&sample.first, &sample.second];
-            conflicts.push(conflict_of(table, index, &codec, &sample.key, &entries)?);
+            conflicts.push(index_conflict(table, index, &codec, &sample.key, &entries)?);
         }
     }
-    Ok(if conflicts.is_empty() { echoes } else { conflicts })
+    Ok(if conflicts.is_empty() {
+        implied_conflicts
+    } else {
+        conflicts
+    })
 }
 
-fn error_of(table: &TableInfo, conflict: &Conflict) -> DdlError {
+fn duplicate_entry_error(table: &TableInfo, conflict: &Conflict) -> DdlError {
     DdlError::DuplicateEntry {
         entry: conflict.entry.clone(),
         key: format!("{}.{}", table.name, conflict.index),
@@ -100,21 +104,21 @@ fn error_of(table: &TableInfo, conflict: &Conflict) -> DdlError {
 }
 
 /// Returns the duplicate-entry error for a row or unique index entry whose key is already in use.
-pub fn duplicate_under(table: &TableInfo, key: &[u8], value: &Bytes) -> Result<DdlError> {
+pub fn duplicate_key_error(table: &TableInfo, key: &[u8], value: &Bytes) -> Result<DdlError> {
     let conflict = match decode_table_key(key)? {
-        TableKey::Record { handle, .. } => conflict_of_rows(table, &handle.to_owned(), value)?,
+        TableKey::Record { handle, .. } => primary_key_conflict(table, &handle.to_owned(), value)?,
         TableKey::Index { index_id, .. } => {
             let index = table.index_by_id(index_id);
             let index = index.ok_or_else(|| {
                 DdlError::bug("a duplicate entry belongs to an index that the table does not have")
             })?;
-            conflict_of(table, index, &IndexCodec::new(table, index)?, key, &[value])?
+            index_conflict(table, index, &IndexCodec::new(table, index)?, key, &[value])?
         }
     };
-    Ok(error_of(table, &conflict))
+    Ok(duplicate_entry_error(table, &conflict))
 }
 
-pub(crate) fn duplicate_in_partitions() -> DdlError {
+pub(crate) fn repartition_duplicate_error() -> DdlError {
     DdlError::unsupported("repartitioning of a table in which two partitions contain rows with the same key")
 }
 
@@ -142,16 +146,16 @@ pub(super) fn add_duplicates(
     failure: &mut Option<BuildFailure>,
 ) -> Result<(), TaskError> {
     let conflicts = match index_id {
-        COPIES if meta.import.is_some() => conflicts_of_rows(&meta.table, duplicates)?,
+        COPIES if meta.import.is_some() => import_conflicts(&meta.table, duplicates)?,
         // Two partitions can contain the same key after `EXCHANGE PARTITION ... WITHOUT VALIDATION`.
-        COPIES => return Err(duplicate_in_partitions().into()),
+        COPIES => return Err(repartition_duplicate_error().into()),
         _ => {
             let index = meta.index(index_id)?;
             let codec = IndexCodec::new(&meta.table, index).map_err(DdlError::from)?;
             let conflict = |sample: &Duplicate| {
                 let key = [prefix, &sample.key[..]].concat();
                 let entries = [&sample.first, &sample.second];
-                conflict_of(&meta.table, index, &codec, &key, &entries)
+                index_conflict(&meta.table, index, &codec, &key, &entries)
             };
             let samples = duplicates.samples.iter();
             samples.map(conflict).collect::<Result<Vec<_>>>()?
@@ -163,12 +167,12 @@ pub(super) fn add_duplicates(
         )
         .into());
     };
-    let error = error_of(&meta.table, first);
+    let error = duplicate_entry_error(&meta.table, first);
     let failure = failure.get_or_insert(BuildFailure {
         error,
         conflicts: Vec::new(),
     });
-    let room = ilmenite_sort::MAX_DUPLICATE_SAMPLES.saturating_sub(failure.conflicts.len());
-    failure.conflicts.extend(conflicts.into_iter().take(room));
+    let free_slots = ilmenite_sort::MAX_DUPLICATE_SAMPLES.saturating_sub(failure.conflicts.len());
+    failure.conflicts.extend(conflicts.into_iter().take(free_slots));
     Ok(())
 }

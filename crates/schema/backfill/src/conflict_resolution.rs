@@ -31,13 +31,13 @@ use serde_json::Value;
 
 use super::Backfill;
 use super::conflicts_table::ConflictRowEncoder;
-use super::inputs::{SubtaskPages, load_runs, output_of};
+use super::inputs::{SubtaskPages, load_runs, parse_output};
 use super::meta::{
-    AS_READ, BackfillRowSource, BuildMeta, INGEST_STEP, MergeMeta, READ_STEP, ReadMeta, ReadOutput,
-    SavedRows, SubtaskRange, parse, sort_error, value,
+    BackfillRowSource, BuildMeta, INGEST_STEP, MergeMeta, READ_STEP, ReadMeta, ReadOutput, SAVED_ROWS,
+    SavedRows, SubtaskRange, parse, sort_error, to_value,
 };
-use super::plan::{PlanPage, cursor_of};
-use super::range_merge::{MergePosition, MergePurpose, RangeMerge, observed};
+use super::plan::{PlanPage, parse_cursor};
+use super::range_merge::{MergePosition, MergePurpose, RangeMerge, with_retry_reporting};
 use super::sizing::{BATCH_BYTES, merge_budget_bytes};
 
 /// The number of read-index subtasks in one page of the plan. Each has the warnings of its part of the input.
@@ -45,31 +45,31 @@ const PAGE_SUBTASKS: usize = 256;
 
 /// A row's position in the import's input: the ordinal of the subtask that read the row, followed by the
 /// number of rows that the subtask had read before. Both are big-endian.
-pub(super) type InputRowPosition = [u8; PLACE_BYTES];
-const PLACE_BYTES: usize = 12;
+pub(super) type InputRowPosition = [u8; POSITION_BYTES];
+const POSITION_BYTES: usize = 12;
 
 /// The tag bytes used in sorted runs while an import resolves duplicate keys, in sort order. A key consists
 /// of a row's position in the input and a tag, which says whether the entry marks the row as winner or loser
-/// of a conflict, or holds the row itself. `ROW` is followed by the row's record key.
-const WON: u8 = 0;
-const LOST: u8 = 1;
-const ROW: u8 = 2;
+/// of a conflict, or holds the row itself. `ROW_TAG` is followed by the row's record key.
+const WINNER_TAG: u8 = 0;
+const LOSER_TAG: u8 = 1;
+const ROW_TAG: u8 = 2;
 
-pub(super) fn place(ordinal: u32, row: u64) -> InputRowPosition {
-    let mut place = [0; PLACE_BYTES];
-    place[..4].copy_from_slice(&ordinal.to_be_bytes());
-    place[4..].copy_from_slice(&row.to_be_bytes());
-    place
+pub(super) fn input_row_position(ordinal: u32, row: u64) -> InputRowPosition {
+    let mut position = [0; POSITION_BYTES];
+    position[..4].copy_from_slice(&ordinal.to_be_bytes());
+    position[4..].copy_from_slice(&row.to_be_bytes());
+    position
 }
 
 /// Replaces the contents of `key` with the sort key under which an imported row is saved in a sorted run. The
 /// key starts with the row's position in the input.
-pub(super) fn row_key(place: &InputRowPosition, record: &[u8], key: &mut Vec<u8>) {
+pub(super) fn row_key(position: &InputRowPosition, record: &[u8], key: &mut Vec<u8>) {
     key.clear();
-    key.extend(place.iter().chain(&[ROW]).chain(record));
+    key.extend(position.iter().chain(&[ROW_TAG]).chain(record));
 }
 
-fn places_of(ordinal: u32) -> KeyRange {
+fn position_range(ordinal: u32) -> KeyRange {
     KeyRange::prefix(&ordinal.to_be_bytes())
 }
 
@@ -85,7 +85,7 @@ pub(super) async fn collect(
     meta: &BuildMeta,
 ) -> Result<Value, TaskError> {
     let part: MergeMeta = parse(&context.subtask.meta)?;
-    let storage = observed(engine.storage(meta).await?, context);
+    let storage = with_retry_reporting(engine.storage(meta).await?, context);
     // The merge of the unique keys and the sort of the winner and loser marks share the memory. The sorter
     // gets at least its own minimum, even if that exceeds the budget.
     let read_bytes = collect_read_bytes(engine.slot_budget_bytes());
@@ -111,8 +111,8 @@ pub(super) async fn collect(
         duplicates: DuplicatePolicy::Allow,
         in_memory_allowed: false,
     };
-    let mut contest = ConflictArbiter {
-        rule: rule_of(meta),
+    let mut arbiter = ConflictArbiter {
+        rule: duplicate_rule(meta),
         marks: RunSorter::new(&storage, options, &context.cancel).map_err(sort_error)?,
         key: Vec::new(),
         winner: InputRowPosition::default(),
@@ -120,19 +120,19 @@ pub(super) async fn collect(
     };
     let mut batch = KvBatch::new();
     while keys.next_batch(&mut batch).await? {
-        for (key, place) in batch.iter() {
-            contest
-                .meet(key, place.try_into().map_err(|_| damaged())?)
+        for (key, position) in batch.iter() {
+            arbiter
+                .add_entry(key, position.try_into().map_err(|_| damaged())?)
                 .await?;
         }
     }
-    contest.end_key().await?;
-    match contest.marks.finish().await.map_err(sort_error)?.run {
+    arbiter.end_key().await?;
+    match arbiter.marks.finish().await.map_err(sort_error)?.run {
         SortedRun::Stored(runs) => {
             let mut marks = RunSetBuilder::default();
             marks.add(runs);
             let marks = marks.store(&storage, &prefix, 0, &context.cancel).await;
-            Ok(value(&marks.map_err(sort_error)?)?)
+            Ok(to_value(&marks.map_err(sort_error)?)?)
         }
         SortedRun::InMemory(_) => Err(DdlError::bug(
             "the import's list of rows with duplicate keys stayed in memory instead of being written to \
@@ -142,7 +142,7 @@ pub(super) async fn collect(
     }
 }
 
-fn rule_of(meta: &BuildMeta) -> OnDuplicate {
+fn duplicate_rule(meta: &BuildMeta) -> OnDuplicate {
     let import = meta.import.as_ref();
     import.map(|import| import.on_duplicate).unwrap_or_default()
 }
@@ -163,35 +163,35 @@ struct ConflictArbiter {
 }
 
 impl ConflictArbiter {
-    async fn meet(&mut self, key: &[u8], place: InputRowPosition) -> Result<(), TaskError> {
+    async fn add_entry(&mut self, key: &[u8], position: InputRowPosition) -> Result<(), TaskError> {
         if key != self.key {
             self.end_key().await?;
             key.clone_into(&mut self.key);
-            self.winner = place;
-        } else if place != self.winner {
-            let wins = (place > self.winner) == (self.rule == OnDuplicate::Replace);
+            self.winner = position;
+        } else if position != self.winner {
+            let wins = (position > self.winner) == (self.rule == OnDuplicate::Replace);
             let loser = if wins {
-                std::mem::replace(&mut self.winner, place)
+                std::mem::replace(&mut self.winner, position)
             } else {
-                place
+                position
             };
             self.is_contested = true;
-            self.mark(loser, LOST).await?;
+            self.mark(loser, LOSER_TAG).await?;
         }
         Ok(())
     }
 
     async fn end_key(&mut self) -> Result<(), TaskError> {
         match (std::mem::take(&mut self.is_contested), self.rule) {
-            (true, OnDuplicate::Ignore) => self.mark(self.winner, WON).await,
-            (true, OnDuplicate::Capture) => self.mark(self.winner, LOST).await,
+            (true, OnDuplicate::Ignore) => self.mark(self.winner, WINNER_TAG).await,
+            (true, OnDuplicate::Capture) => self.mark(self.winner, LOSER_TAG).await,
             _ => Ok(()),
         }
     }
 
-    async fn mark(&mut self, place: InputRowPosition, mark: u8) -> Result<(), TaskError> {
-        let mut key = [mark; PLACE_BYTES + 1];
-        key[..PLACE_BYTES].copy_from_slice(&place);
+    async fn mark(&mut self, position: InputRowPosition, mark: u8) -> Result<(), TaskError> {
+        let mut key = [mark; POSITION_BYTES + 1];
+        key[..POSITION_BYTES].copy_from_slice(&position);
         self.marks.add(&key, &[]).await.map_err(sort_error)
     }
 }
@@ -207,10 +207,10 @@ struct SavedRowsCursor {
 /// Plans the read-index step of an import that resolves duplicate keys. Each subtask reads back the rows that
 /// the subtask with the same ordinal saved in the earlier read-keys step.
 pub(super) async fn plan_reading(input: &GatherInput<'_>) -> Result<PlanPage, TaskError> {
-    let SavedRowsCursor { reads, marks } = match cursor_of(input)? {
+    let SavedRowsCursor { reads, marks } = match parse_cursor(input)? {
         Some(cursor) => cursor,
         None => SavedRowsCursor {
-            reads: SubtaskRange::of_step(input.task, READ_STEP),
+            reads: SubtaskRange::for_step(input.task, READ_STEP),
             marks: subtasks_with_marks(input).await?,
         },
     };
@@ -218,34 +218,37 @@ pub(super) async fn plan_reading(input: &GatherInput<'_>) -> Result<PlanPage, Ta
     while subtasks.len() < PAGE_SUBTASKS
         && let Some(read) = reads.next_output::<ReadOutput>().await?
     {
-        let saved = read.indexes.into_iter().find(|index| index.index_id == AS_READ);
+        let saved = read
+            .indexes
+            .into_iter()
+            .find(|index| index.index_id == SAVED_ROWS);
         let runs = saved.map(|index| index.runs).unwrap_or_default();
         let (rows, bytes) = (runs.summary().entries, runs.summary().bytes);
-        let as_read = SavedRows {
+        let saved_rows = SavedRows {
             runs,
             marks: marks.clone(),
             bytes,
             is_new: read.rows > 0,
             diagnostics: read.diagnostics,
         };
-        subtasks.push(value(&ReadMeta::of(
-            BackfillRowSource::AsRead(Box::new(as_read)),
+        subtasks.push(to_value(&ReadMeta::from_source(
+            BackfillRowSource::AsRead(Box::new(saved_rows)),
             rows,
         ))?);
     }
     let conflicts = if marks.is_some() { "with" } else { "without" };
     let reason = format!("{} input parts {conflicts} conflicts", subtasks.len());
-    let reads = reads.rest();
+    let reads = reads.remaining();
     let next = (!reads.ordinals.is_empty()).then_some(SavedRowsCursor { reads, marks });
     PlanPage::new(subtasks, reason, next)
 }
 
 /// Returns the collect-conflicts subtasks from the first that found a conflict to the last.
 async fn subtasks_with_marks(input: &GatherInput<'_>) -> Result<Option<SubtaskRange>, TaskError> {
-    let mut collects = SubtaskPages::new(input.subtasks, SubtaskRange::of_step(input.task, INGEST_STEP));
+    let mut collects = SubtaskPages::new(input.subtasks, SubtaskRange::for_step(input.task, INGEST_STEP));
     let mut ordinals = None;
     while let Some(collect) = collects.next().await? {
-        if !output_of::<RunSet>(&collect)?.is_empty() {
+        if !parse_output::<RunSet>(&collect)?.is_empty() {
             ordinals.get_or_insert(collect.ordinal..0).end = collect.ordinal + 1;
         }
     }
@@ -268,11 +271,11 @@ pub(super) struct SurvivingRowReader<'a> {
     /// Whether rows are kept even if they are marked as losers of a duplicate key conflict. This applies to
     /// the table's existing rows with `on_duplicate_key = 'capture'`.
     keeps_all: bool,
-    capturing: Option<ConflictRowEncoder>,
+    conflict_encoder: Option<ConflictRowEncoder>,
     /// The rows of the last batch that were rejected as duplicates, encoded for the table that captures such
     /// rows.
     pub captured: KvBatch,
-    pub left_out: u64,
+    pub skipped_rows: u64,
 }
 
 impl<'a> SurvivingRowReader<'a> {
@@ -283,17 +286,17 @@ impl<'a> SurvivingRowReader<'a> {
         storage: &ObjectStorage,
         context: &SubtaskContext,
         meta: &'a BuildMeta,
-        as_read: &SavedRows,
+        saved_rows: &SavedRows,
         budget_bytes: usize,
     ) -> Result<Self, TaskError> {
-        let places = places_of(context.subtask.ordinal);
+        let positions = position_range(context.subtask.ordinal);
         let runs = load_runs(
             context,
             storage,
-            &as_read.runs,
-            as_read.marks.as_ref(),
-            AS_READ,
-            &places,
+            &saved_rows.runs,
+            saved_rows.marks.as_ref(),
+            SAVED_ROWS,
+            &positions,
         )
         .await?;
         let cascade = Cascade {
@@ -304,7 +307,7 @@ impl<'a> SurvivingRowReader<'a> {
                 storage,
                 RunShape::from_runs(&runs),
             ),
-            range: places,
+            range: positions,
             cancel: &context.cancel,
         };
         let options = MergeOptions {
@@ -313,7 +316,7 @@ impl<'a> SurvivingRowReader<'a> {
             duplicates: DuplicatePolicy::Allow,
         };
         let merge = cascade.open(runs, &options, || {}).await;
-        let capturing = match &meta.import {
+        let conflict_encoder = match &meta.import {
             Some(import) => ConflictRowEncoder::new(import, &meta.table, context.subtask.ordinal)?,
             None => None,
         };
@@ -323,10 +326,10 @@ impl<'a> SurvivingRowReader<'a> {
             batch: KvBatch::new(),
             has_won: false,
             has_lost: false,
-            keeps_all: capturing.is_some() && !as_read.is_new,
-            capturing,
+            keeps_all: conflict_encoder.is_some() && !saved_rows.is_new,
+            conflict_encoder,
             captured: KvBatch::new(),
-            left_out: 0,
+            skipped_rows: 0,
         })
     }
 
@@ -337,15 +340,15 @@ impl<'a> SurvivingRowReader<'a> {
         self.captured.clear();
         let has_more = self.merge.next_batch(&mut self.batch).await.map_err(sort_error)?;
         for (key, row) in self.batch.iter() {
-            match key.get(PLACE_BYTES..).ok_or_else(damaged)? {
-                [WON] => self.has_won = true,
-                [LOST] => self.has_lost = !self.keeps_all,
-                [ROW, record @ ..] => match [&mut self.has_won, &mut self.has_lost].map(std::mem::take) {
+            match key.get(POSITION_BYTES..).ok_or_else(damaged)? {
+                [WINNER_TAG] => self.has_won = true,
+                [LOSER_TAG] => self.has_lost = !self.keeps_all,
+                [ROW_TAG, record @ ..] => match [&mut self.has_won, &mut self.has_lost].map(std::mem::take) {
                     [_, false] => rows.push(record, row),
                     [false, true] => {
-                        self.left_out += 1;
-                        if let Some(capturing) = &mut self.capturing {
-                            capturing.add(record, row, &mut self.captured)?;
+                        self.skipped_rows += 1;
+                        if let Some(conflict_encoder) = &mut self.conflict_encoder {
+                            conflict_encoder.add(record, row, &mut self.captured)?;
                         }
                     }
                     [true, true] => {

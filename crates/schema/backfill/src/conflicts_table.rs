@@ -15,7 +15,7 @@ use ilmenite_types::{Datum, FieldFlags};
 
 /// The column flags that impose or indicate a constraint. They are cleared in the table that captures an
 /// import's duplicate rows.
-const RULES: u32 = FieldFlags::NOT_NULL
+const CONSTRAINT_FLAGS: u32 = FieldFlags::NOT_NULL
     | FieldFlags::NO_DEFAULT_VALUE
     | FieldFlags::PRI_KEY
     | FieldFlags::UNIQUE_KEY
@@ -34,12 +34,12 @@ pub fn last_captured_id(subtasks: usize) -> u64 {
 }
 
 /// Returns the definition of the conflicts table, which has only the column names and types of the import's
-/// target table `filled`. Returns `None` if the import does not capture conflicting rows.
-pub fn conflicts_table(import: &ImportInto, filled: &TableInfo) -> Option<TableInfo> {
+/// target table `target`. Returns `None` if the import does not capture conflicting rows.
+pub fn conflicts_table(import: &ImportInto, target: &TableInfo) -> Option<TableInfo> {
     let (name, id) = import.conflicts_name().zip(import.state.conflicts_id)?;
-    let plain = |(offset, column): (usize, &ColumnInfo)| {
+    let unconstrained = |(offset, column): (usize, &ColumnInfo)| {
         let mut field_type = column.field_type.clone();
-        field_type.flags.set(RULES, false);
+        field_type.flags.set(CONSTRAINT_FLAGS, false);
         ColumnInfo {
             id: offset as i64 + 1,
             offset,
@@ -47,12 +47,12 @@ pub fn conflicts_table(import: &ImportInto, filled: &TableInfo) -> Option<TableI
             ..ColumnInfo::new(column.name.original.clone(), field_type)
         }
     };
-    let columns: Vec<ColumnInfo> = filled.public_columns().enumerate().map(plain).collect();
+    let columns: Vec<ColumnInfo> = target.public_columns().enumerate().map(unconstrained).collect();
     Some(TableInfo {
         id,
         name: name.table,
-        charset: filled.charset.clone(),
-        collate: filled.collate.clone(),
+        charset: target.charset.clone(),
+        collate: target.collate.clone(),
         max_col_id: columns.len() as i64,
         columns,
         state: SchemaState::Public,
@@ -65,7 +65,7 @@ pub fn conflicts_table(import: &ImportInto, filled: &TableInfo) -> Option<TableI
 pub(super) struct ConflictRowEncoder {
     table: TableId,
     last_row_id: i64,
-    extension: RowExtender,
+    extender: RowExtender,
     decoder: RowDecoder,
     encoder: RowEncoder,
     values: Vec<Datum>,
@@ -75,15 +75,15 @@ pub(super) struct ConflictRowEncoder {
 impl ConflictRowEncoder {
     /// Creates the encoder for the subtask with this ordinal. Returns `None` if the import does not capture
     /// conflicting rows.
-    pub(super) fn new(import: &ImportInto, filled: &TableInfo, ordinal: u32) -> Result<Option<Self>> {
-        let Some(table) = conflicts_table(import, filled) else {
+    pub(super) fn new(import: &ImportInto, target: &TableInfo, ordinal: u32) -> Result<Option<Self>> {
+        let Some(table) = conflicts_table(import, target) else {
             return Ok(None);
         };
         Ok(Some(ConflictRowEncoder {
             table: table.id,
             last_row_id: i64::from(ordinal) << ROW_BITS,
-            extension: RowExtender::new(filled, |column| column.is_virtual() && column.is_shown())?,
-            decoder: RowDecoder::new(&row_columns(filled)?, &handle_layout(filled)?)?,
+            extender: RowExtender::new(target, |column| column.is_virtual() && column.is_shown())?,
+            decoder: RowDecoder::new(&row_columns(target)?, &handle_layout(target)?)?,
             encoder: RowEncoder::new(&row_columns(&table)?)?,
             values: Vec::new(),
             row: Vec::new(),
@@ -94,7 +94,7 @@ impl ConflictRowEncoder {
     /// encoded in the original record key and the values of virtual columns.
     pub(super) fn add(&mut self, record: &[u8], row: &[u8], out: &mut KvBatch) -> Result<()> {
         let (handle, stored) = (decode_record_handle(record)?, Bytes::copy_from_slice(row));
-        let stored = self.extension.extended(&stored, handle)?;
+        let stored = self.extender.extended(&stored, handle)?;
         self.values.clear();
         self.decoder.decode(&stored, handle, None, &mut self.values)?;
         self.row.clear();

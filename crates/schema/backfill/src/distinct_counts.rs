@@ -31,7 +31,7 @@ pub(crate) struct KeyColumns(Vec<bool>);
 impl KeyColumns {
     /// Returns `None` for an index that does not have exactly one entry per row, because its counts would not
     /// describe the table's columns.
-    pub(crate) fn of(index: &IndexInfo) -> Option<Self> {
+    pub(crate) fn for_index(index: &IndexInfo) -> Option<Self> {
         let columns = index.columns.iter().map(|column| column.descending);
         index.has_each_row().then(|| KeyColumns(columns.collect()))
     }
@@ -39,7 +39,7 @@ impl KeyColumns {
     /// Returns the number of leading columns that are equal in both keys. `inverse` is a scratch buffer for
     /// decoding descending columns.
     #[inline(always)]
-    fn shared(&self, a: &[u8], b: &[u8], inverse: &mut Vec<u8>) -> usize {
+    fn equal_prefix_columns(&self, a: &[u8], b: &[u8], inverse: &mut Vec<u8>) -> usize {
         let (common, mut end, mut shared) = (common_prefix_len(a, b), 0, 0);
         while shared < self.0.len() && end < common {
             let descending = self.0[shared];
@@ -77,19 +77,20 @@ impl DistinctCounts {
             self.counts = vec![1; columns.0.len()];
             (self.first, self.last) = (key_at(0).to_vec(), key_at(0).to_vec());
         }
-        // `sharing[n]` counts the entries that share exactly `n` leading columns with the previous entry.
-        let (mut sharing, mut inverse) = (vec![0; columns.0.len() + 1], Vec::new());
+        // `prefix_counts[n]` counts the entries that share exactly `n` leading columns with the previous
+        // entry.
+        let (mut prefix_counts, mut inverse) = (vec![0; columns.0.len() + 1], Vec::new());
         let mut last = &self.last[..];
         for at in 0..entries.len() {
             background::yield_periodically(at);
             let key = key_at(at);
-            sharing[columns.shared(last, key, &mut inverse)] += 1;
+            prefix_counts[columns.equal_prefix_columns(last, key, &mut inverse)] += 1;
             last = key;
         }
         self.last = last.to_vec();
         let mut differing = 0;
-        for (count, sharing) in self.counts.iter_mut().zip(sharing) {
-            differing += sharing;
+        for (count, prefix_counts) in self.counts.iter_mut().zip(prefix_counts) {
+            differing += prefix_counts;
             *count += differing;
         }
     }
@@ -105,7 +106,7 @@ impl DistinctCounts {
                 continue;
             }
             // A value that continues across a range boundary is counted only once.
-            let same = columns.shared(&sum.last, &range.first, &mut Vec::new());
+            let same = columns.equal_prefix_columns(&sum.last, &range.first, &mut Vec::new());
             for (at, (count, more)) in sum.counts.iter_mut().zip(&range.counts).enumerate() {
                 *count += more - u64::from(at < same);
             }

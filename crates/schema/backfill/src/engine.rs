@@ -84,7 +84,7 @@ impl StorageLocation<'_> {
 /// The per-node backfill engine, which holds the state shared by all index builds and imports on the node.
 pub struct Backfill {
     pub config: BackfillConfig,
-    limiters: Mutex<BTreeMap<JobId, Arc<LiveSettings>>>,
+    job_settings: Mutex<BTreeMap<JobId, Arc<LiveSettings>>>,
     tuning: Mutex<BackfillTuning>,
     pub transport: OnceLock<Arc<dyn ShuffleTransport>>,
     pub inboxes: Inboxes,
@@ -110,7 +110,7 @@ impl Backfill {
             inboxes: Inboxes::new(config.memory.clone()),
             transport: OnceLock::new(),
             config,
-            limiters: Mutex::default(),
+            job_settings: Mutex::default(),
             tuning: Mutex::default(),
         })
     }
@@ -124,9 +124,9 @@ impl Backfill {
     }
 
     pub(crate) fn row_source(&self) -> Result<&dyn RowSource> {
-        let lacking =
+        let missing =
             || DdlError::permanent("cannot run the import: this node has no source of imported rows");
-        self.config.row_source.as_deref().ok_or_else(lacking)
+        self.config.row_source.as_deref().ok_or_else(missing)
     }
 
     /// Returns the URI of the job's import files. The URI contains credentials, so it is stored apart from
@@ -153,13 +153,13 @@ impl Backfill {
     /// in-place import, which adds rows directly to a table in use, needs this interface. Fails if the store
     /// does not support it.
     pub(crate) fn pending_ingests(&self) -> Result<&dyn PendingIngests> {
-        let lacking = || {
+        let missing = || {
             DdlError::permanent(
                 "cannot continue the import: it was started in place, but this store does not support in-place \
              imports",
             )
         };
-        self.config.store.pending_ingests().ok_or_else(lacking)
+        self.config.store.pending_ingests().ok_or_else(missing)
     }
 
     pub(crate) fn catalog(&self) -> &Catalog {
@@ -172,14 +172,14 @@ impl Backfill {
     }
 
     /// Reserves `bytes` from the node's memory budget, waiting until that much is available.
-    pub(crate) async fn take_memory(
+    pub(crate) async fn acquire_memory(
         &self,
         bytes: u64,
         context: &SubtaskContext,
     ) -> std::result::Result<MemoryGrant, TaskError> {
-        let taken = self.config.memory.acquire(bytes, &context.cancel);
-        let taken = context.report.waiting_for(Bottleneck::MemoryBudget, taken);
-        taken.await.map_err(sort_error)
+        let grant = self.config.memory.acquire(bytes, &context.cancel);
+        let grant = context.report.waiting_for(Bottleneck::MemoryBudget, grant);
+        grant.await.map_err(sort_error)
     }
 
     /// Opens the object storage that holds a build's sorted runs. The storage URI contains credentials, so it
@@ -198,10 +198,10 @@ impl Backfill {
         self.open_storage(StorageLocation::Uri(&uri.ok_or_else(missing)?))
     }
 
-    pub fn open_storage(&self, at: StorageLocation<'_>) -> Result<ObjectStorage> {
+    pub fn open_storage(&self, location: StorageLocation<'_>) -> Result<ObjectStorage> {
         Ok(match &self.config.open_storage {
-            Some(open) => open(at)?,
-            None => at.open()?,
+            Some(open) => open(location)?,
+            None => location.open()?,
         })
     }
 
@@ -226,7 +226,7 @@ impl Backfill {
     /// second.
     pub(crate) async fn settings(&self, job: JobId) -> Result<(Arc<LiveSettings>, u32)> {
         let live = {
-            let mut all = self.limiters.lock();
+            let mut all = self.job_settings.lock();
             all.retain(|id, live| *id == job || Arc::strong_count(live) > 1 || !live.is_idle());
             all.entry(job)
                 .or_insert_with(|| Arc::new(LiveSettings::new()))
@@ -248,12 +248,12 @@ impl Backfill {
     }
 
     pub(crate) fn forget_settings(&self, job: JobId) {
-        self.limiters.lock().remove(&job);
+        self.job_settings.lock().remove(&job);
     }
 
     /// Returns the number of jobs whose settings this node has cached.
     pub fn cached_jobs(&self) -> usize {
-        self.limiters.lock().len()
+        self.job_settings.lock().len()
     }
 
     pub fn scratch(&self) -> Result<ObjectStorage> {

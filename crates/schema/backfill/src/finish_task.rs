@@ -16,9 +16,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::meta::{
-    BuildMeta, FINISH_KIND, RECONCILE_STEP, ReconcilePart, VERIFY_STEP, VerifyPart, store_error, value,
+    BuildMeta, FINISH_KIND, RECONCILE_STEP, ReconcilePart, VERIFY_STEP, VerifyPart, store_error, to_value,
 };
-use crate::plan::{PlanPage, cursor_of};
+use crate::plan::{PlanPage, parse_cursor};
 use crate::scan_plan::{ScanCursor, ScanPlanner, ScanTarget};
 use crate::{Backfill, reconcile, verify};
 
@@ -64,7 +64,7 @@ impl TaskKind for FinishKind {
             RECONCILE_STEP => self.plan_reconcile(input, &meta).await?,
             _ => self.plan_verify(input, &meta).await?,
         };
-        Ok(value(&page)?)
+        Ok(to_value(&page)?)
     }
 
     fn plan(&self, input: &PlanInput<'_>) -> Result<Plan, TaskError> {
@@ -99,7 +99,7 @@ impl FinishKind {
     /// per reconcile subtask. A split may fall between two notes for the same key. That key is then
     /// reconciled twice, with the same result.
     async fn plan_reconcile(&self, input: &GatherInput<'_>, meta: &BuildMeta) -> Result<PlanPage, TaskError> {
-        let mut cursor = match cursor_of(input)? {
+        let mut cursor = match parse_cursor(input)? {
             Some(cursor) => cursor,
             None => ReconcileCursor {
                 ts: self.0.store().timestamp().await.map_err(store_error)?,
@@ -126,7 +126,7 @@ impl FinishKind {
             }
             if notes > 0 {
                 let ts = cursor.ts;
-                subtasks.push(value(&ReconcilePart { index_id, range, ts })?);
+                subtasks.push(to_value(&ReconcilePart { index_id, range, ts })?);
             }
         }
         let reason = match subtasks.len() {
@@ -156,7 +156,7 @@ impl FinishKind {
     }
 
     async fn plan_verify(&self, input: &GatherInput<'_>, meta: &BuildMeta) -> Result<PlanPage, TaskError> {
-        let (ts, cursor) = match cursor_of(input)? {
+        let (ts, cursor) = match parse_cursor(input)? {
             Some(VerifyCursor { ts, scan }) => (ts, Some(scan)),
             None => (self.0.store().timestamp().await.map_err(store_error)?, None),
         };
@@ -167,14 +167,14 @@ impl FinishKind {
             // Verify the whole key range of the table or index, not just the part between its first and last
             // key. The build limited its scan with the same search for the first and last key, so a bug in
             // that search would otherwise go unnoticed.
-            trims: false,
+            trims_to_occupied_range: false,
             rows: meta.rows,
             slots: input.slots,
         };
         let (scans, next) = planner.page(cursor).await?;
         let mut subtasks = Vec::new();
         for scan in scans {
-            subtasks.push(value(&VerifyPart {
+            subtasks.push(to_value(&VerifyPart {
                 index_id: scan.index_id,
                 range: scan.range,
                 more: scan.more,
@@ -198,9 +198,9 @@ impl FinishKind {
             // An import already knows the checksum of the rows that it produced, so it needs no scan of
             // source rows.
             if meta.import.is_none() {
-                targets.extend(meta.ids_read().into_iter().map(ScanTarget::Rows));
+                targets.extend(meta.source_table_ids().into_iter().map(ScanTarget::Rows));
             }
-            targets.extend(meta.ranges_copied().into_iter().map(ScanTarget::Copies));
+            targets.extend(meta.copy_target_ranges().into_iter().map(ScanTarget::Copies));
             for index in meta.indexes() {
                 let tables = meta.table.ids_of_index(index).into_iter();
                 targets.extend(tables.map(|id| ScanTarget::Index(id, index.id)));

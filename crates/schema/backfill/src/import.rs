@@ -56,9 +56,9 @@ pub struct ImportRowSample {
     pub share: f64,
     /// Whether some rows need a generated AUTO_INCREMENT value. The sample contains a placeholder instead of
     /// that value.
-    pub are_numbered: bool,
+    pub needs_auto_ids: bool,
     /// Whether some rows have an explicit AUTO_INCREMENT value that the table has not allocated yet.
-    pub are_ahead: bool,
+    pub has_unallocated_ids: bool,
 }
 
 /// One independently readable part of an import's input.
@@ -101,8 +101,9 @@ impl ImportDiagnostics {
 
     /// Merges in `later`, which must describe rows that come later in the input.
     pub(crate) fn add(&mut self, later: &ImportDiagnostics) {
-        let room = ImportDiagnostics::MAX_WARNINGS.saturating_sub(self.warnings.len());
-        self.warnings.extend(later.warnings.iter().take(room).cloned());
+        let free_slots = ImportDiagnostics::MAX_WARNINGS.saturating_sub(self.warnings.len());
+        self.warnings
+            .extend(later.warnings.iter().take(free_slots).cloned());
         self.skipped += later.skipped;
         self.first_auto_id = self.first_auto_id.or(later.first_auto_id);
         self.greatest_own_id = self.greatest_own_id.max(later.greatest_own_id);

@@ -10,8 +10,8 @@ use serde_json::Value;
 use crate::checkpoint::{Checkpoints, restore};
 use crate::distinct_counts::DistinctCounts;
 use crate::ingest_writer::IngestWriter;
-use crate::meta::{BuildMeta, IngestOutput, MergeMeta, parse, value};
-use crate::range_merge::{MergePosition, MergePurpose, RangeMerge, observed};
+use crate::meta::{BuildMeta, IngestOutput, MergeMeta, parse, to_value};
+use crate::range_merge::{MergePosition, MergePurpose, RangeMerge, with_retry_reporting};
 use crate::sizing::{BATCH_BYTES, merge_budget_bytes};
 use crate::{Backfill, statistics};
 
@@ -28,9 +28,9 @@ pub(crate) async fn run(
     meta: &BuildMeta,
 ) -> Result<Value, TaskError> {
     let part: MergeMeta = parse(&context.subtask.meta)?;
-    let storage = observed(engine.storage(meta).await?, context);
+    let storage = with_retry_reporting(engine.storage(meta).await?, context);
     if part.statistics_of.is_some() || !part.gathered.is_empty() {
-        return statistics::keep(engine, context, meta, &storage, &part).await;
+        return statistics::run_merge(engine, context, meta, &storage, &part).await;
     }
     let state: IngestCheckpoint = restore(context)?;
     let total_bytes = engine.slot_budget_bytes();
@@ -48,8 +48,8 @@ pub(crate) async fn run(
         state.position.clone(),
     );
     let mut merge = merge.await?;
-    let writer = IngestWriter::begin(engine, context, meta, merge.rest_from(&state.position)).await?;
-    let mut writer = writer.of_index(part.index_id, &merge.sort_prefix, state.distinct)?;
+    let writer = IngestWriter::begin(engine, context, meta, merge.remaining_range(&state.position)).await?;
+    let mut writer = writer.for_index(part.index_id, &merge.sort_prefix, state.distinct)?;
     let (mut checkpoints, mut batch) = (Checkpoints::new(engine, context), KvBatch::new());
     while merge.next_batch(&mut batch).await? {
         if checkpoints.is_due()
@@ -58,12 +58,13 @@ pub(crate) async fn run(
             let distinct = writer.finish().await?;
             let state = IngestCheckpoint { position, distinct };
             checkpoints.record(&state).await?;
-            let next = IngestWriter::begin(engine, context, meta, merge.rest_from(&state.position)).await?;
-            writer = next.of_index(part.index_id, &merge.sort_prefix, state.distinct)?;
+            let next =
+                IngestWriter::begin(engine, context, meta, merge.remaining_range(&state.position)).await?;
+            writer = next.for_index(part.index_id, &merge.sort_prefix, state.distinct)?;
         }
         writer.write(&batch).await?;
     }
-    Ok(value(&IngestOutput {
+    Ok(to_value(&IngestOutput {
         partition: part.partition,
         index_id: part.index_id,
         lost: None,
@@ -97,19 +98,19 @@ impl MemoryIngest {
     ) -> Result<Option<(EntryDigest, DistinctCounts)>, TaskError> {
         let key = |at: usize| [prefix, entries.get(at).0].concat();
         let range = KeyRange::new(key(0), key_successor(&key(entries.len() - 1)));
-        let ingesting = IngestWriter::begin(engine, context, meta, range).await?;
-        let mut ingesting = ingesting.of_index(self.index_id, prefix, self.distinct.clone())?;
+        let writer = IngestWriter::begin(engine, context, meta, range).await?;
+        let mut writer = writer.for_index(self.index_id, prefix, self.distinct.clone())?;
         let (mut batch, mut bytes, mut is_paused) = (KvBatch::new(), 0, false);
         entries.rewind();
         while !is_paused && entries.next_batch(&mut batch, BATCH_BYTES) {
             bytes += batch.bytes() as u64;
             if entries.digest().entries > self.entries {
-                ingesting.write(&batch).await?;
+                writer.write(&batch).await?;
                 is_paused = context.pausing.is_cancelled() && meta.import.is_none();
             }
             report(entries.digest().entries, bytes);
         }
-        self.distinct = ingesting.finish().await?;
+        self.distinct = writer.finish().await?;
         self.entries = entries.digest().entries;
         Ok((!is_paused).then(|| (entries.digest(), self.distinct.clone())))
     }

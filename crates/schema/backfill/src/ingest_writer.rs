@@ -26,10 +26,10 @@ async fn open_ingest(
         .ingest(range, meta.snapshot)
         .await
         .map_err(store_error)?;
-    let shown = context.report.clone();
-    ingest.on_stall(Arc::new(move |hindrance| {
+    let report = context.report.clone();
+    ingest.on_stall(Arc::new(move |stall_error| {
         let now_ms = clock::wall_ms();
-        shown.retrying(hindrance.map(|error| RetryStatus {
+        report.retrying(stall_error.map(|error| RetryStatus {
             error: TaskError::new(error.class(), error.to_string()),
             attempts: 1,
             since_ms: now_ms,
@@ -57,9 +57,9 @@ pub(crate) struct IngestWriter<'a> {
     /// The index columns whose distinct values are counted, or `None` if nothing is counted.
     columns: Option<KeyColumns>,
     distinct: DistinctCounts,
-    looked_at: Instant,
+    settings_read_at: Instant,
     /// Whether a batch has bypassed the speed limit, to reach the checkpoint before a pause.
-    has_hurried: bool,
+    has_bypassed_limit: bool,
 }
 
 impl<'a> IngestWriter<'a> {
@@ -71,14 +71,14 @@ impl<'a> IngestWriter<'a> {
     ) -> Result<Self, TaskError> {
         let (settings, _) = engine.settings(meta.job_id).await?;
         if meta.is_in_place() {
-            let (pending, prefixes) = (engine.pending_ingests()?, meta.prefixes_filled());
+            let (pending, prefixes) = (engine.pending_ingests()?, meta.written_prefixes());
             pending
                 .open(meta.snapshot, &prefixes)
                 .await
                 .map_err(store_error)?;
         }
         let ingest = open_ingest(engine, context, meta, range).await?;
-        let looked_at = Instant::now();
+        let settings_read_at = Instant::now();
         Ok(IngestWriter {
             context,
             engine,
@@ -91,14 +91,14 @@ impl<'a> IngestWriter<'a> {
             ingested: 0,
             columns: None,
             distinct: DistinctCounts::default(),
-            looked_at,
-            has_hurried: false,
+            settings_read_at,
+            has_bypassed_limit: false,
         })
     }
 
     /// Prepares for the entries of an index that were sorted without `sort_prefix`, and continues counting
     /// their distinct values from `distinct`.
-    pub(crate) fn of_index(
+    pub(crate) fn for_index(
         self,
         index: IndexId,
         sort_prefix: &[u8],
@@ -106,7 +106,7 @@ impl<'a> IngestWriter<'a> {
     ) -> Result<Self, TaskError> {
         let columns = match index {
             COPIES => None,
-            index => KeyColumns::of(self.meta.index(index)?),
+            index => KeyColumns::for_index(self.meta.index(index)?),
         };
         Ok(IngestWriter {
             columns,
@@ -122,24 +122,24 @@ impl<'a> IngestWriter<'a> {
             return Err(cancelled());
         }
         loop {
-            if self.looked_at.elapsed() > Duration::from_secs(1) {
+            if self.settings_read_at.elapsed() > Duration::from_secs(1) {
                 self.settings = self.engine.settings(self.meta.job_id).await?.0;
-                self.looked_at = Instant::now();
+                self.settings_read_at = Instant::now();
             }
             let Some(wait) = self.settings.limiter.take(batch.bytes() as u64) else {
                 break;
             };
-            let rest = context
+            let sleep = context
                 .report
                 .waiting_for(Bottleneck::WriteSpeed, tokio::time::sleep(wait));
             tokio::select! {
                 biased;
                 () = context.cancel.cancelled() => return Err(cancelled()),
-                () = context.pausing.cancelled(), if !self.has_hurried => {
-                    self.has_hurried = true;
+                () = context.pausing.cancelled(), if !self.has_bypassed_limit => {
+                    self.has_bypassed_limit = true;
                     break;
                 }
-                () = rest => {}
+                () = sleep => {}
             }
         }
         let written = async {
@@ -178,8 +178,8 @@ impl<'a> IngestWriter<'a> {
                     self.meta,
                     KeyRange::prefix(&self.prefix),
                 );
-                let done = std::mem::replace(&mut self.ingest, next.await?);
-                self.ingested += done.finish_deferred().await.map_err(store_error)?.entries;
+                let previous = std::mem::replace(&mut self.ingest, next.await?);
+                self.ingested += previous.finish_deferred().await.map_err(store_error)?.entries;
             }
             part.push(key, value);
         }

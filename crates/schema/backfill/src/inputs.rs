@@ -49,7 +49,7 @@ impl<'a> SubtaskPages<'a> {
     }
 
     pub(crate) async fn next_output<T: DeserializeOwned>(&mut self) -> Result<Option<T>, TaskError> {
-        self.next().await?.as_ref().map(output_of).transpose()
+        self.next().await?.as_ref().map(parse_output).transpose()
     }
 
     /// Makes the next call return `subtask` again.
@@ -58,24 +58,27 @@ impl<'a> SubtaskPages<'a> {
     }
 
     /// Returns the subtasks that have not been returned yet.
-    pub(crate) fn rest(&self) -> SubtaskRange {
+    pub(crate) fn remaining(&self) -> SubtaskRange {
         let mut rest = self.unread.clone();
         rest.ordinals.start -= self.page.len() as u32;
         rest
     }
 }
 
-pub(crate) fn output_of<T: DeserializeOwned>(subtask: &Subtask) -> Result<T, TaskError> {
+pub(crate) fn parse_output<T: DeserializeOwned>(subtask: &Subtask) -> Result<T, TaskError> {
     let missing = || DdlError::bug("a successful subtask has no output");
     Ok(parse(subtask.output.as_ref().ok_or_else(missing)?)?)
 }
 
 /// Returns the runs of an index that a read, merge or collect-conflicts subtask wrote, and the partition
 /// that its output names.
-pub(crate) fn runs_of(subtask: &Subtask, index_id: IndexId) -> Result<(Option<TableId>, RunSet), TaskError> {
+pub(crate) fn subtask_runs(
+    subtask: &Subtask,
+    index_id: IndexId,
+) -> Result<(Option<TableId>, RunSet), TaskError> {
     Ok(match subtask.step % SORT_STEPS {
         READ_STEP => {
-            let output: ReadOutput = output_of(subtask)?;
+            let output: ReadOutput = parse_output(subtask)?;
             let index = output
                 .indexes
                 .into_iter()
@@ -86,29 +89,30 @@ pub(crate) fn runs_of(subtask: &Subtask, index_id: IndexId) -> Result<(Option<Ta
             )
         }
         MERGE_STEP => {
-            let output: MergeOutput = output_of(subtask)?;
+            let output: MergeOutput = parse_output(subtask)?;
             if output.index_id != index_id {
                 return Err(DdlError::bug("a merge refers to the runs of another index").into());
             }
             (output.partition, output.runs)
         }
-        _ => (None, output_of(subtask)?),
+        _ => (None, parse_output(subtask)?),
     })
 }
 
-/// Loads the runs of an index that may have keys in `range`, from `own` and from the outputs of `inputs`.
+/// Loads the runs of an index that may have keys in `range`, from `own_runs` and from the outputs of
+/// `inputs`.
 pub(crate) async fn load_runs(
     context: &SubtaskContext,
     storage: &ObjectStorage,
-    own: &RunSet,
+    own_runs: &RunSet,
     inputs: Option<&SubtaskRange>,
     index_id: IndexId,
     range: &KeyRange,
 ) -> Result<Vec<RunMeta>, TaskError> {
-    let mut sets = vec![own.clone()];
+    let mut sets = vec![own_runs.clone()];
     let mut subtasks = SubtaskPages::new(&context.subtasks, inputs.cloned().unwrap_or_default());
     while let Some(subtask) = subtasks.next().await? {
-        let (_, set) = runs_of(&subtask, index_id)?;
+        let (_, set) = subtask_runs(&subtask, index_id)?;
         if set.summary().intersects(&range.start, &range.end) {
             sets.push(set);
         }
@@ -134,7 +138,7 @@ pub(crate) async fn discard_runs(
     let mut subtasks = SubtaskPages::new(&context.subtasks, consumed.clone());
     let mut objects = Vec::new();
     while let Some(subtask) = subtasks.next().await? {
-        let (_, set) = runs_of(&subtask, index_id)?;
+        let (_, set) = subtask_runs(&subtask, index_id)?;
         let runs = set.load(storage, &context.cancel).await.map_err(sort_error)?;
         objects.extend(runs.iter().flat_map(RunMeta::objects));
         if objects.len() >= REQUEST_OBJECTS {

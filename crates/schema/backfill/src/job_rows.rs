@@ -10,33 +10,33 @@ pub const JOB_PREFIX: &[u8] = b"i/ddl/job/";
 const STORAGE_PREFIX: &[u8] = b"i/ddl/storage/";
 const SOURCE_PREFIX: &[u8] = b"i/ddl/source/";
 
-pub fn key_of(prefix: &[u8], id: JobId) -> Bytes {
+pub fn prefixed_key(prefix: &[u8], id: JobId) -> Bytes {
     [prefix, &(id as u64).to_be_bytes()].concat().into()
 }
 
 pub fn job_key(id: JobId) -> Bytes {
-    key_of(JOB_PREFIX, id)
+    prefixed_key(JOB_PREFIX, id)
 }
 
 pub fn storage_key(id: JobId) -> Bytes {
-    key_of(STORAGE_PREFIX, id)
+    prefixed_key(STORAGE_PREFIX, id)
 }
 
 pub fn source_key(id: JobId) -> Bytes {
-    key_of(SOURCE_PREFIX, id)
+    prefixed_key(SOURCE_PREFIX, id)
 }
 
 /// Returns the object storage URI of an active job, with its credentials.
 pub async fn storage_uri(store: &StoreRef, id: JobId) -> Result<Option<String>> {
-    text(store, &storage_key(id)).await
+    read_text(store, &storage_key(id)).await
 }
 
 /// Returns the URI of an import's files, with its credentials.
 pub async fn source_uri(store: &StoreRef, id: JobId) -> Result<Option<String>> {
-    text(store, &source_key(id)).await
+    read_text(store, &source_key(id)).await
 }
 
-async fn text(store: &StoreRef, key: &[u8]) -> Result<Option<String>> {
+async fn read_text(store: &StoreRef, key: &[u8]) -> Result<Option<String>> {
     let raw = store.get(key, store.timestamp().await?).await?;
     Ok(raw.map(|raw| String::from_utf8_lossy(&raw).into_owned()))
 }

@@ -91,7 +91,7 @@ mod vector_training;
 mod verify;
 
 pub use backfill_task::BackfillKind;
-pub use conflict::duplicate_under;
+pub use conflict::duplicate_key_error;
 pub use distinct_counts::DistinctCounts;
 pub use engine::{
     Backfill, BackfillConfig, BackfillTuning, CHECKPOINT_INTERVAL, OpenStorage, StorageLocation,

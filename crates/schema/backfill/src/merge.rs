@@ -8,8 +8,8 @@ use serde_json::Value;
 
 use crate::Backfill;
 use crate::checkpoint::{Checkpoints, restore};
-use crate::meta::{BuildMeta, MergeMeta, MergeOutput, parse, sort_error, value};
-use crate::range_merge::{MergePosition, MergePurpose, RangeMerge, observed};
+use crate::meta::{BuildMeta, MergeMeta, MergeOutput, parse, sort_error, to_value};
+use crate::range_merge::{MergePosition, MergePurpose, RangeMerge, with_retry_reporting};
 
 #[derive(Default, Serialize, Deserialize)]
 struct MergeCheckpoint {
@@ -24,7 +24,10 @@ pub(crate) async fn run(
     meta: &BuildMeta,
 ) -> Result<Value, TaskError> {
     let part: MergeMeta = parse(&context.subtask.meta)?;
-    let (storage, cancel) = (observed(engine.storage(meta).await?, context), &context.cancel);
+    let (storage, cancel) = (
+        with_retry_reporting(engine.storage(meta).await?, context),
+        &context.cancel,
+    );
     let MergeCheckpoint { position, runs } = restore(context)?;
     let mut written = RunSetBuilder::resume(&runs, &storage, cancel)
         .await
@@ -67,7 +70,7 @@ pub(crate) async fn run(
         .await
         .map_err(sort_error)?;
     merge.report();
-    Ok(value(&MergeOutput {
+    Ok(to_value(&MergeOutput {
         partition: part.partition,
         index_id: part.index_id,
         runs,

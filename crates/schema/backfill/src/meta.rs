@@ -51,7 +51,7 @@ pub const COPIES: IndexId = 0;
 
 /// A pseudo index id under which imported rows are saved in their input order. While an import searches for
 /// duplicate keys, it sorts the rows under this id and their unique keys under `COPIES`.
-pub(crate) const AS_READ: IndexId = -1;
+pub(crate) const SAVED_ROWS: IndexId = -1;
 
 /// The description of a build, shared by all subtasks of a task. It does not change after the task is
 /// submitted.
@@ -101,7 +101,7 @@ impl BuildMeta {
     }
 
     /// Returns the physical table id in the keys of a range of rows.
-    pub(crate) fn rows_id(&self, range: &KeyRange) -> TableId {
+    pub(crate) fn physical_id_of(&self, range: &KeyRange) -> TableId {
         self.partition_of(range).unwrap_or(self.table.id)
     }
 
@@ -117,7 +117,7 @@ impl BuildMeta {
 
     /// Returns the number of steps that precede read-index in this build's task. Only an import that resolves
     /// duplicate keys has such steps.
-    pub fn steps_before(&self) -> usize {
+    pub fn steps_before_read(&self) -> usize {
         match &self.import {
             Some(import) if import.resolves() => RESOLVING_STEPS.len(),
             _ => 0,
@@ -125,10 +125,10 @@ impl BuildMeta {
     }
 
     /// Returns this metadata adapted for the steps in which an import searches for duplicate keys. These
-    /// steps sort the rows' unique keys under `COPIES` and save the rows themselves under `AS_READ`.
-    pub(crate) fn of_conflicts(&self) -> BuildMeta {
+    /// steps sort the rows' unique keys under `COPIES` and save the rows themselves under `SAVED_ROWS`.
+    pub(crate) fn for_conflict_search(&self) -> BuildMeta {
         BuildMeta {
-            index_ids: vec![COPIES, AS_READ],
+            index_ids: vec![COPIES, SAVED_ROWS],
             ..self.clone()
         }
     }
@@ -140,10 +140,10 @@ impl BuildMeta {
 
     /// Returns the key prefixes that an import writes to: those of the rows, including any table that
     /// captures duplicate rows, and those of each index.
-    pub(crate) fn prefixes_filled(&self) -> Vec<Bytes> {
+    pub(crate) fn written_prefixes(&self) -> Vec<Bytes> {
         let captured = self.import.as_ref().and_then(|import| import.state.conflicts_id);
-        let of_rows = self.table.physical_ids().chain(captured);
-        let mut prefixes: Vec<Vec<u8>> = of_rows.map(|id| record_prefix(id).to_vec()).collect();
+        let table_ids = self.table.physical_ids().chain(captured);
+        let mut prefixes: Vec<Vec<u8>> = table_ids.map(|id| record_prefix(id).to_vec()).collect();
         for index in self.table.maintained_indexes() {
             let tables = self.table.ids_of_index(index).into_iter();
             prefixes.extend(tables.map(|id| index_prefix(id, index.id).to_vec()));
@@ -152,7 +152,7 @@ impl BuildMeta {
     }
 
     pub(crate) fn finds_conflicts(&self) -> bool {
-        self.index_ids.contains(&AS_READ)
+        self.index_ids.contains(&SAVED_ROWS)
     }
 
     pub fn indexes(&self) -> impl Iterator<Item = &IndexInfo> {
@@ -176,7 +176,7 @@ impl BuildMeta {
 
     /// Returns the ids of the physical tables whose rows are read. Repartitioning reads only the partitions
     /// being replaced, unless there is a global index, which also needs the rows of the unchanged partitions.
-    pub(crate) fn ids_read(&self) -> Vec<TableId> {
+    pub(crate) fn source_table_ids(&self) -> Vec<TableId> {
         let source = self.table.target_layout().map(|layout| layout.source);
         if let Some(only) = source.or(self.table.row_numbering.and_then(|numbering| numbering.partition)) {
             return vec![only];
@@ -193,7 +193,7 @@ impl BuildMeta {
 
     /// Returns whether the keys sorted under `id` come from the rows of all partitions, as for a global index
     /// or for whole copied rows (`COPIES`).
-    pub(crate) fn is_of_all_rows(&self, id: IndexId) -> bool {
+    pub(crate) fn spans_all_partitions(&self, id: IndexId) -> bool {
         id == COPIES || self.is_global(id)
     }
 
@@ -227,7 +227,7 @@ impl BuildMeta {
     }
 
     /// Returns the key ranges that copied rows and their index entries are written to.
-    pub(crate) fn ranges_copied(&self) -> Vec<KeyRange> {
+    pub(crate) fn copy_target_ranges(&self) -> Vec<KeyRange> {
         match (&self.import, self.table.after_repartitioning()) {
             (Some(import), _) => {
                 let mut ids = self.table.ids_in_keys();
@@ -261,7 +261,7 @@ impl BuildMeta {
 
     /// Returns the `RowExtender` that computes the virtual columns and expressions that these indexes
     /// contain. It assumes that rows already contain all of their stored columns.
-    pub(crate) fn extension(&self, ids: &[IndexId]) -> Result<RowExtender> {
+    pub(crate) fn extender(&self, ids: &[IndexId]) -> Result<RowExtender> {
         let indexes: Vec<IndexId> = ids.iter().copied().filter(|id| *id > COPIES).collect();
         Ok(RowExtender::for_indexes_of_complete_rows(&self.table, &indexes)?)
     }
@@ -282,7 +282,7 @@ pub struct SubtaskRange {
 
 impl SubtaskRange {
     /// Returns all subtasks that have been planned in a step.
-    pub(crate) fn of_step(task: &Task, step: usize) -> SubtaskRange {
+    pub(crate) fn for_step(task: &Task, step: usize) -> SubtaskRange {
         SubtaskRange {
             step,
             ordinals: 0..task.planned(step),
@@ -425,7 +425,7 @@ pub struct SavedRows {
 
 impl ReadMeta {
     /// Creates the input of a subtask that reads rows from files or saved runs rather than from the table.
-    pub(crate) fn of(source: BackfillRowSource, rows: u64) -> ReadMeta {
+    pub(crate) fn from_source(source: BackfillRowSource, rows: u64) -> ReadMeta {
         ReadMeta {
             source,
             rows,
@@ -503,7 +503,7 @@ pub fn parse<T: DeserializeOwned>(value: &serde_json::Value) -> Result<T> {
     T::deserialize(value).map_err(|e| DdlError::permanent(format!("cannot decode the task's metadata: {e}")))
 }
 
-pub(crate) fn value<T: Serialize>(value: &T) -> Result<serde_json::Value> {
+pub(crate) fn to_value<T: Serialize>(value: &T) -> Result<serde_json::Value> {
     serde_json::to_value(value).map_err(|e| DdlError::bug(format!("cannot encode the task's metadata: {e}")))
 }
 

@@ -24,8 +24,8 @@ use serde_json::Value;
 use crate::Backfill;
 use crate::checkpoint::{Checkpoints, ScanPosition, restore};
 use crate::ingest_writer::IngestWriter;
-use crate::meta::{BuildMeta, ReadMeta, cancelled, parse, store_error, value};
-use crate::plan::{PlanPage, cursor_of};
+use crate::meta::{BuildMeta, ReadMeta, cancelled, parse, store_error, to_value};
+use crate::plan::{PlanPage, parse_cursor};
 use crate::scan_plan::plan_read;
 
 pub const NUMBER_KIND: &str = "number";
@@ -46,7 +46,7 @@ pub struct NumberCounts {
 impl NumberCounts {
     /// Adds up the outputs of the task's counting step.
     pub async fn read(subtasks: &SubtaskReader, meta: &BuildMeta) -> Result<NumberCounts> {
-        let greatest = column_of(meta)?.numbering.first.saturating_sub(1);
+        let greatest = number_column(meta)?.numbering.first.saturating_sub(1);
         let (mut sum, mut counted) = (
             NumberCounts {
                 unnumbered: 0,
@@ -78,14 +78,14 @@ struct NumberCheckpoint {
     counts: NumberCounts,
 }
 
-fn column_of(meta: &BuildMeta) -> Result<NumberColumn> {
+fn number_column(meta: &BuildMeta) -> Result<NumberColumn> {
     NumberColumn::for_table(&meta.table)?
         .ok_or_else(|| DdlError::bug("the task's table has no column to number"))
 }
 
 impl NumberPart {
     /// Adds the rows of `batch` to `counts`, and appends those that get a number to `numbered`.
-    fn number(
+    fn number_batch(
         &self,
         column: &NumberColumn,
         batch: &KvBatch,
@@ -94,10 +94,10 @@ impl NumberPart {
     ) -> Result<()> {
         let (mut writer, mut new_row) = (RowWriter::new(), Vec::new());
         // The snapshot contains the rows that an earlier attempt ingested. They get the same numbers again.
-        let is_own = |number: u64| number > self.last && number - self.last <= self.count;
+        let is_assigned_here = |number: u64| number > self.last && number - self.last <= self.count;
         for (at, (key, row)) in batch.iter().enumerate() {
             ilmenite_base::background::yield_periodically(at);
-            if let Some(number) = column.read(row)?.filter(|number| !is_own(*number)) {
+            if let Some(number) = column.read(row)?.filter(|number| !is_assigned_here(*number)) {
                 counts.greatest = counts.greatest.max(number);
                 continue;
             }
@@ -115,7 +115,7 @@ impl NumberKind {
     /// Chooses the numbers that the task assigns, and returns the number that precedes them. If planning is
     /// repeated, an earlier reservation only leaves a gap.
     async fn reserve(&self, subtasks: &SubtaskReader, meta: &BuildMeta) -> Result<u64> {
-        let (column, counts) = (column_of(meta)?, NumberCounts::read(subtasks, meta).await?);
+        let (column, counts) = (number_column(meta)?, NumberCounts::read(subtasks, meta).await?);
         if column.numbering.writers_allocate && counts.unnumbered > 0 {
             return Ok(column.reserve(self.0.catalog(), counts.unnumbered).await?);
         }
@@ -124,7 +124,7 @@ impl NumberKind {
     }
 
     async fn plan_numbers(&self, input: &GatherInput<'_>, meta: &BuildMeta) -> Result<PlanPage, TaskError> {
-        let (mut ordinal, mut last) = match cursor_of(input)? {
+        let (mut ordinal, mut last) = match parse_cursor(input)? {
             Some(cursor) => cursor,
             None => (0, self.reserve(input.subtasks, meta).await?),
         };
@@ -138,7 +138,7 @@ impl NumberKind {
             let count = parse::<NumberCounts>(&counted.output.unwrap_or_default())?.unnumbered;
             if count > 0 {
                 let rows = parse(&counted.meta)?;
-                subtasks.push(value(&NumberPart { rows, last, count })?);
+                subtasks.push(to_value(&NumberPart { rows, last, count })?);
             }
             (ordinal, last) = (counted.ordinal + 1, last + count);
         }
@@ -163,7 +163,7 @@ impl TaskKind for NumberKind {
             COUNT_STEP => plan_read(self.0.store(), input, &meta).await?,
             _ => self.plan_numbers(input, &meta).await?,
         };
-        Ok(value(&page)?)
+        Ok(to_value(&page)?)
     }
 
     fn plan(&self, input: &PlanInput<'_>) -> Result<Plan, TaskError> {
@@ -180,13 +180,13 @@ impl TaskKind for NumberKind {
             },
             _ => parse(&context.subtask.meta)?,
         };
-        let (column, ranges) = (column_of(&meta)?, part.rows.ranges());
+        let (column, ranges) = (number_column(&meta)?, part.rows.ranges());
         let options = ilmenite_table::scan_options(self.0.settings(meta.job_id).await?.1);
         let mut state: NumberCheckpoint = restore(&context)?;
         state.progress.rows_expected = part.rows.rows;
         let mut checkpoints = Checkpoints::new(&self.0, &context);
         let (mut batch, mut numbered) = (KvBatch::new(), KvBatch::new());
-        while let Some(range) = state.position.rest_of(&ranges) {
+        while let Some(range) = state.position.remaining_range(&ranges) {
             let mut scan = self
                 .0
                 .store()
@@ -206,11 +206,11 @@ impl TaskKind for NumberKind {
                     return Err(cancelled());
                 }
                 numbered.clear();
-                part.number(&column, &batch, &mut state.counts, &mut numbered)?;
+                part.number_batch(&column, &batch, &mut state.counts, &mut numbered)?;
                 if let Some(ingest) = &mut ingest {
                     ingest.write(&numbered).await?;
                 }
-                state.position.pass(&batch);
+                state.position.advance_past(&batch);
                 state.progress.rows += batch.len() as u64;
                 state.progress.bytes += batch.bytes() as u64;
                 context.progress(state.progress);
@@ -229,7 +229,7 @@ impl TaskKind for NumberKind {
                 format!("two scans of one snapshot found {counted} and {found} rows without a number");
             return Err(DdlError::bug(message).into());
         }
-        Ok(value(&state.counts)?)
+        Ok(to_value(&state.counts)?)
     }
 
     /// Only drops the cached job settings, because this task writes no objects.

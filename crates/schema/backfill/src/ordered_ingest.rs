@@ -22,7 +22,7 @@ use crate::meta::BuildMeta;
 
 /// The minimum input size for ingesting presorted rows without sorting them. Less data does not justify a
 /// separate SST file in the storage engine.
-const LEAST_BYTES: u64 = 1 << 20;
+const MIN_INPUT_BYTES: u64 = 1 << 20;
 
 /// The key ranges that a job's subtasks have claimed for direct ingestion, as a map from first key to last
 /// key.
@@ -39,20 +39,22 @@ impl Default for ClaimedKeyRanges {
 }
 
 impl ClaimedKeyRanges {
-    /// Tries to extend a subtask's claimed range to cover `rows`, and returns whether it succeeded. `own` is
-    /// the first key of the subtask's range, or `None` if it has not claimed one yet.
-    fn extend(&self, own: Option<&[u8]>, rows: &KvBatch) -> bool {
+    /// Tries to extend a subtask's claimed range to cover `rows`, and returns whether it succeeded.
+    /// `claim_start` is the first key of the subtask's range, or `None` if it has not claimed one yet.
+    fn try_extend(&self, claim_start: Option<&[u8]>, rows: &KvBatch) -> bool {
         let (first, last) = (rows.key(0), rows.key(rows.len() - 1));
         let ascends = (1..rows.len()).all(|at| rows.key(at - 1) < rows.key(at));
         let mut claims = self.0.lock();
         let Some(ranges) = &mut *claims else { return false };
         let nearest = ranges.range(..=last.to_vec()).next_back();
         let is_free = match nearest {
-            Some((start, end)) => own.is_none_or(|own| own == start) && &end[..] < first,
-            None => own.is_none(),
+            Some((start, end)) => {
+                claim_start.is_none_or(|claim_start| claim_start == start) && &end[..] < first
+            }
+            None => claim_start.is_none(),
         };
         match ascends && is_free {
-            true => drop(ranges.insert(own.unwrap_or(first).to_vec(), last.to_vec())),
+            true => drop(ranges.insert(claim_start.unwrap_or(first).to_vec(), last.to_vec())),
             false => *claims = None,
         }
         ascends && is_free
@@ -61,7 +63,7 @@ impl ClaimedKeyRanges {
 
 pub(super) struct OrderedIngest<'a> {
     settings: Arc<LiveSettings>,
-    ingesting: IngestWriter<'a>,
+    writer: IngestWriter<'a>,
     start: Option<Vec<u8>>,
     ingested: EntryDigest,
 }
@@ -79,30 +81,30 @@ impl<'a> OrderedIngest<'a> {
             .import
             .as_ref()
             .is_some_and(|import| import.state.may_skip_sort);
-        if !may_skip_sort || meta.finds_conflicts() || bytes < LEAST_BYTES {
+        if !may_skip_sort || meta.finds_conflicts() || bytes < MIN_INPUT_BYTES {
             return Ok(None);
         }
         Ok(Some(OrderedIngest {
             settings: engine.settings(meta.job_id).await?.0,
-            ingesting: IngestWriter::begin(engine, context, meta, KeyRange::default()).await?,
+            writer: IngestWriter::begin(engine, context, meta, KeyRange::default()).await?,
             start: None,
             ingested: EntryDigest::default(),
         }))
     }
 
     /// Ingests either all of `rows` or none of them, and returns whether they were ingested.
-    pub(super) async fn take(&mut self, rows: &KvBatch) -> Result<bool, TaskError> {
-        if rows.is_empty() || !self.settings.claims.extend(self.start.as_deref(), rows) {
+    pub(super) async fn try_ingest(&mut self, rows: &KvBatch) -> Result<bool, TaskError> {
+        if rows.is_empty() || !self.settings.claims.try_extend(self.start.as_deref(), rows) {
             return Ok(false);
         }
         self.start.get_or_insert_with(|| rows.key(0).to_vec());
         rows.iter().for_each(|(key, row)| self.ingested.add(key, row));
-        self.ingesting.write(rows).await.map(|()| true)
+        self.writer.write(rows).await.map(|()| true)
     }
 
     /// Completes the ingest and returns the digest of the rows that were ingested directly.
     pub(super) async fn finish(self) -> Result<EntryDigest, TaskError> {
-        self.ingesting.finish().await.map(|_| self.ingested)
+        self.writer.finish().await.map(|_| self.ingested)
     }
 }
 
@@ -117,7 +119,7 @@ mod tests {
         let step = |(own, keys): &(&str, &str)| {
             let mut rows = KvBatch::new();
             keys.bytes().for_each(|key| rows.push(&[key], b""));
-            claims.extend(Some(own.as_bytes()).filter(|own| !own.is_empty()), &rows)
+            claims.try_extend(Some(own.as_bytes()).filter(|own| !own.is_empty()), &rows)
         };
         steps.iter().map(step).collect()
     }

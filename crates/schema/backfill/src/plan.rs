@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::meta::{parse, value};
+use crate::meta::{parse, to_value};
 
 /// One page of a step's plan.
 #[derive(Serialize, Deserialize)]
@@ -32,7 +32,7 @@ impl PlanPage {
         next: Option<impl Serialize>,
     ) -> Result<PlanPage, TaskError> {
         Ok(PlanPage {
-            next: next.as_ref().map(value).transpose()?,
+            next: next.as_ref().map(to_value).transpose()?,
             ..PlanPage::last(subtasks, reason)
         })
     }
@@ -63,7 +63,7 @@ impl PlanPage {
 }
 
 /// Returns the cursor that the step's previous page left, or `None` for the first page.
-pub(crate) fn cursor_of<T: DeserializeOwned>(input: &GatherInput<'_>) -> Result<Option<T>, TaskError> {
+pub(crate) fn parse_cursor<T: DeserializeOwned>(input: &GatherInput<'_>) -> Result<Option<T>, TaskError> {
     Ok(input.cursor.map(parse).transpose()?)
 }
 
@@ -88,12 +88,12 @@ const FILE_GROUP_BYTES: (u64, u64) = (1 << 20, 32 << 20);
 /// Groups the parts of the import files into subtasks. Returns the (file number, part number) pairs of each
 /// subtask.
 pub fn file_groups(import: &ImportInto) -> Vec<Vec<(usize, usize)>> {
-    let most_bytes = (import.bytes() / FILE_GROUPS).clamp(FILE_GROUP_BYTES.0, FILE_GROUP_BYTES.1);
+    let max_bytes = (import.bytes() / FILE_GROUPS).clamp(FILE_GROUP_BYTES.0, FILE_GROUP_BYTES.1);
     let mut groups: Vec<(u64, Vec<(usize, usize)>)> = Vec::new();
     for (at, file) in import.files.iter().enumerate().filter(|(_, file)| file.bytes > 0) {
         for part in 0..file.parts().count() {
             match groups.last_mut() {
-                Some((bytes, parts)) if file.divisions.is_empty() && *bytes + file.bytes <= most_bytes => {
+                Some((bytes, parts)) if file.divisions.is_empty() && *bytes + file.bytes <= max_bytes => {
                     *bytes += file.bytes;
                     parts.push((at, part));
                 }

@@ -38,7 +38,7 @@ impl RetryObserver for RetryReporter {
     }
 }
 
-pub(crate) fn observed(storage: ObjectStorage, context: &SubtaskContext) -> ObjectStorage {
+pub(crate) fn with_retry_reporting(storage: ObjectStorage, context: &SubtaskContext) -> ObjectStorage {
     storage
         .handle()
         .with_observer(Arc::new(RetryReporter(context.report.clone())))
@@ -143,7 +143,7 @@ impl<'a> RangeMerge<'a> {
                 (read_bytes, BATCH_BYTES, total_bytes, &sort_prefix[..])
             }
         };
-        let grant = engine.take_memory(total_bytes, context).await?;
+        let grant = engine.acquire_memory(total_bytes, context).await?;
         let options = MergeOptions {
             budget_bytes,
             batch_bytes,
@@ -178,7 +178,7 @@ impl<'a> RangeMerge<'a> {
     }
 
     /// Returns the range of the full keys from `position` to the end.
-    pub(crate) fn rest_from(&self, position: &MergePosition) -> KeyRange {
+    pub(crate) fn remaining_range(&self, position: &MergePosition) -> KeyRange {
         let full = |key: &[u8]| [&self.sort_prefix[..], key].concat();
         let start = (&self.part.range.start).max(&position.next_key);
         KeyRange::new(full(start), full(&self.part.range.end))

@@ -28,20 +28,21 @@ use crate::distinct_counts::DistinctCounts;
 use crate::import::READING_BYTES;
 use crate::ingest::MemoryIngest;
 use crate::meta::{
-    AS_READ, BackfillRowSource, BuildMeta, COPIES, ReadIndexOutput, ReadMeta, ReadOutput, cancelled, parse,
-    sort_error, store_error, value,
+    BackfillRowSource, BuildMeta, COPIES, ReadIndexOutput, ReadMeta, ReadOutput, SAVED_ROWS, cancelled,
+    parse, sort_error, store_error, to_value,
 };
-use crate::range_merge::{observed, report};
+use crate::range_merge::{report, with_retry_reporting};
 use crate::shuffle::{Outbox, SentEntries, ShuffleLayout};
-use crate::sizing::{SCAN_BYTES, outbox_bytes, sorters};
+use crate::sizing::{SCAN_BYTES, outbox_bytes, sorters_per_scan};
 use crate::validate::RangeValidator;
 use crate::{Backfill, statistics};
 use row_copy::RowCopyState;
 
 /// A checkpoint spills every sorter. That is free if one is about to spill anyway, so it then happens after
-/// only this many checkpoint intervals. Otherwise it adds a run, and happens after `FORCED_INTERVALS`.
-const FREE_INTERVALS: f64 = 0.25;
-const FORCED_INTERVALS: f64 = 4.0;
+/// only this many checkpoint intervals. Otherwise it adds a run, and happens after
+/// `FORCED_CHECKPOINT_INTERVALS`.
+const EARLY_CHECKPOINT_INTERVALS: f64 = 0.25;
+const FORCED_CHECKPOINT_INTERVALS: f64 = 4.0;
 
 /// Works like `map_err(DdlError::from)?`, which would copy each value through the memory of a large result.
 macro_rules! try_row {
@@ -78,31 +79,32 @@ pub(super) async fn run(
     meta: &BuildMeta,
 ) -> Result<Value, TaskError> {
     let part: ReadMeta = parse(&context.subtask.meta)?;
-    let storage = observed(engine.storage(meta).await?, context);
+    let storage = with_retry_reporting(engine.storage(meta).await?, context);
     // Sort as many indexes per scan as memory allows. The remaining indexes need additional scans.
-    let least = RunSorter::min_budget_bytes(&storage) as u64;
+    let min_sorter_bytes = RunSorter::min_budget_bytes(&storage) as u64;
     let source_bytes = match &part.source {
         BackfillRowSource::Table => 0,
         _ => READING_BYTES.min(engine.slot_budget_bytes() / 4),
     };
     let slot_bytes = engine.slot_budget_bytes().saturating_sub(source_bytes);
-    let statistics_bytes = statistics::memory_bytes(meta, slot_bytes.saturating_sub(SCAN_BYTES + least));
+    let statistics_bytes =
+        statistics::memory_bytes(meta, slot_bytes.saturating_sub(SCAN_BYTES + min_sorter_bytes));
     let slot_bytes = slot_bytes - statistics_bytes;
-    let pushes_to = meta.layout.as_ref().filter(|_| part.lost.is_empty());
+    let shuffle_layout = meta.layout.as_ref().filter(|_| part.lost.is_empty());
     let (indexes_per_scan, per_index) = match meta.import {
-        _ if pushes_to.is_some() => (meta.index_ids.len(), 0),
+        _ if shuffle_layout.is_some() => (meta.index_ids.len(), 0),
         // Import files are read only once, so all sorters share a single pass.
         Some(_) => (
             meta.index_ids.len(),
-            sorters(slot_bytes / meta.index_ids.len() as u64, 1, least).1,
+            sorters_per_scan(slot_bytes / meta.index_ids.len() as u64, 1, min_sorter_bytes).1,
         ),
-        None => sorters(slot_bytes, meta.index_ids.len(), least),
+        None => sorters_per_scan(slot_bytes, meta.index_ids.len(), min_sorter_bytes),
     };
     let needed = per_index * indexes_per_scan as u64 + SCAN_BYTES + source_bytes + statistics_bytes;
-    let needed = needed + pushes_to.map_or(0, |layout| outbox_bytes(layout.ranges.len()));
-    let _memory = engine.take_memory(needed, context).await?;
+    let needed = needed + shuffle_layout.map_or(0, |layout| outbox_bytes(layout.ranges.len()));
+    let _memory = engine.acquire_memory(needed, context).await?;
 
-    let reading = ReadIndexContext {
+    let shared = ReadIndexContext {
         engine,
         context,
         meta,
@@ -110,35 +112,36 @@ pub(super) async fn run(
         index_budget_bytes: per_index as usize,
         part: &part,
         partition: meta.partition_of(&part.range).filter(|_| part.more.is_empty()),
-        pushes_to,
+        shuffle_layout,
     };
     let mut state: ReadState = restore(context)?;
-    state.output.partition = reading.partition;
+    state.output.partition = shared.partition;
     state.progress.rows_expected = part.rows;
     // A subtask that reads the whole table also ingests the entries itself if they fit in memory.
     state.progress.writes_expected =
         u64::from(part.whole && !meta.always_writes_runs) * part.rows * meta.index_ids.len() as u64;
     if let Some(import) = &meta.import {
         // An import sorts whole rows and all their entries together, so it needs only one pass.
-        let mut pass = ReadPass::open(&reading, &meta.index_ids, &mut state).await?;
+        let mut pass = ReadPass::open(&shared, &meta.index_ids, &mut state).await?;
         if statistics_bytes > 0 {
             let (detail, parts) = (
                 StatisticsDetail::default(),
                 context.task.planned(context.subtask.step),
             );
-            let piece = PartialStatistics::new(&meta.table, None, detail, parts, statistics_bytes);
-            pass.statistics = statistics::or_none(meta, piece);
+            let partial = PartialStatistics::new(&meta.table, None, detail, parts, statistics_bytes);
+            pass.statistics = statistics::ok_or_warn(meta, partial);
         }
         pass.read_for_import(import, source_bytes as usize, &mut state)
             .await?;
-        if let Some(piece) = pass.statistics.take() {
-            state.output.gathered = statistics::leave(engine, context, meta, &reading.storage, piece).await?;
+        if let Some(partial) = pass.statistics.take() {
+            state.output.gathered =
+                statistics::write_partial(engine, context, meta, &shared.storage, partial).await?;
         }
         pass.finish(&mut state).await?;
     } else {
-        reading.scan_table(indexes_per_scan, &mut state).await?;
+        shared.scan_table(indexes_per_scan, &mut state).await?;
     }
-    Ok(value(&state.output)?)
+    Ok(to_value(&state.output)?)
 }
 
 /// The context shared by all scans of a subtask's ranges.
@@ -152,7 +155,7 @@ struct ReadIndexContext<'a> {
     part: &'a ReadMeta,
     /// The partition that is read, if there is exactly one.
     partition: Option<TableId>,
-    pushes_to: Option<&'a ShuffleLayout>,
+    shuffle_layout: Option<&'a ShuffleLayout>,
 }
 
 impl ReadIndexContext<'_> {
@@ -176,11 +179,11 @@ impl ReadIndexContext<'_> {
             let mut scan = ReadPass::open(self, &ids[..count.min(ids.len())], state).await?;
             // Only the first scan of a range validates and rewrites its rows. Further scans, for more indexes
             // or for lost shuffle ranges, read the rows as already rewritten.
-            let look = match is_first && self.part.lost.is_empty() && state.ingested.is_empty() {
+            let validator = match is_first && self.part.lost.is_empty() && state.ingested.is_empty() {
                 true => RangeValidator::new(self.engine, self.context, self.meta)?,
                 false => None,
             };
-            scan.read(look, state).await?;
+            scan.read(validator, state).await?;
             if !is_first && state.rows != state.output.rows {
                 return Err(DdlError::bug(format!(
                     "a repeated scan of the snapshot returned {} rows, but the first scan returned {}",
@@ -207,11 +210,11 @@ struct StoredEntries {
 
 /// One scan of a subtask's ranges, which generates the entries of a subset of the indexes.
 struct ReadPass<'a> {
-    of: &'a ReadIndexContext<'a>,
+    shared: &'a ReadIndexContext<'a>,
     ids: &'a [IndexId],
     /// For each index, the prefix that its keys are sorted without.
     prefixes: Vec<Vec<u8>>,
-    extension: RowExtender,
+    extender: RowExtender,
     encoders: Vec<IndexEncoder>,
     /// One sorter per index. Empty in an in-memory shuffle, where `outbox` sends the entries to the nodes
     /// that sort them.
@@ -219,7 +222,7 @@ struct ReadPass<'a> {
     stored: Vec<StoredEntries>,
     outbox: Option<Outbox<'a>>,
     /// The row copier, if this pass copies whole rows instead of generating index entries.
-    copying: Option<RowCopyState<'a>>,
+    row_copy: Option<RowCopyState<'a>>,
     /// The statistics collector of an import. It is dropped if collection fails.
     statistics: Option<PartialStatistics>,
     buffers: [Vec<u8>; 3],
@@ -228,30 +231,30 @@ struct ReadPass<'a> {
 impl<'a> ReadPass<'a> {
     /// Prepares the scan for `ids`, and takes over the runs of an earlier attempt from `state`.
     async fn open(
-        of: &'a ReadIndexContext<'a>,
+        shared: &'a ReadIndexContext<'a>,
         ids: &'a [IndexId],
         state: &mut ReadState,
     ) -> Result<Self, TaskError> {
-        let (prefix, cancel) = (of.engine.run_prefix(of.context), &of.context.cancel);
+        let (prefix, cancel) = (shared.engine.run_prefix(shared.context), &shared.context.cancel);
         let mut resumed = std::mem::take(&mut state.indexes).into_iter();
         let (mut sorters, mut stored) = (Vec::new(), Vec::new());
-        let sorted_ids = if of.pushes_to.is_none() { ids } else { &[] };
+        let sorted_ids = if shared.shuffle_layout.is_none() { ids } else { &[] };
         for (&id, position) in sorted_ids.iter().zip(state.output.indexes.len()..) {
             let earlier = resumed.next().unwrap_or_default();
             let path = format!("{prefix}/{position}");
             let options = SorterOptions {
-                budget_bytes: of.index_budget_bytes,
+                budget_bytes: shared.index_budget_bytes,
                 prefix: path.clone(),
-                duplicates: of.meta.duplicates(id),
-                in_memory_allowed: !of.meta.always_writes_runs
+                duplicates: shared.meta.duplicates(id),
+                in_memory_allowed: !shared.meta.always_writes_runs
                     && earlier.runs.is_empty()
-                    && match of.meta.is_of_all_rows(id) {
-                        true => of.part.alone,
-                        false => of.part.whole,
+                    && match shared.meta.spans_all_partitions(id) {
+                        true => shared.part.alone,
+                        false => shared.part.whole,
                     },
             };
-            sorters.push(RunSorter::new(&of.storage, options, cancel).map_err(sort_error)?);
-            let runs = RunSetBuilder::resume(&earlier.runs, &of.storage, cancel).await;
+            sorters.push(RunSorter::new(&shared.storage, options, cancel).map_err(sort_error)?);
+            let runs = RunSetBuilder::resume(&earlier.runs, &shared.storage, cancel).await;
             stored.push(StoredEntries {
                 runs: runs.map_err(sort_error)?,
                 path,
@@ -259,24 +262,23 @@ impl<'a> ReadPass<'a> {
             });
         }
         Ok(ReadPass {
-            of,
+            shared,
             ids,
             prefixes: ids
                 .iter()
-                .map(|id| of.meta.key_prefix(*id, of.partition))
+                .map(|id| shared.meta.key_prefix(*id, shared.partition))
                 .collect(),
-            extension: of.meta.extension(ids)?,
-            encoders: of.meta.encoders(ids)?,
-            copying: match ids {
-                [COPIES] | [COPIES, AS_READ] => of
-                    .meta
-                    .copier()?
-                    .map(|copier| RowCopyState::new(copier, &of.meta.table, of.context.subtask.ordinal)),
+            extender: shared.meta.extender(ids)?,
+            encoders: shared.meta.encoders(ids)?,
+            row_copy: match ids {
+                [COPIES] | [COPIES, SAVED_ROWS] => shared.meta.copier()?.map(|copier| {
+                    RowCopyState::new(copier, &shared.meta.table, shared.context.subtask.ordinal)
+                }),
                 _ => None,
             },
-            outbox: of
-                .pushes_to
-                .map(|layout| Outbox::new(of.engine, of.context, layout, ids, &state.sent)),
+            outbox: shared
+                .shuffle_layout
+                .map(|layout| Outbox::new(shared.engine, shared.context, layout, ids, &state.sent)),
             statistics: None,
             buffers: Default::default(),
             sorters,
@@ -287,7 +289,7 @@ impl<'a> ReadPass<'a> {
     /// Scans the subtask's ranges from the position in `state` to their end.
     async fn read(
         &mut self,
-        mut look: Option<RangeValidator<'_>>,
+        mut validator: Option<RangeValidator<'_>>,
         state: &mut ReadState,
     ) -> Result<(), TaskError> {
         let ReadIndexContext {
@@ -295,27 +297,27 @@ impl<'a> ReadPass<'a> {
             context,
             meta,
             ..
-        } = *self.of;
+        } = *self.shared;
         let (_, batch_rows) = engine.settings(meta.job_id).await?;
         let options = ilmenite_table::scan_options(batch_rows);
         // Validation, row copies and statistics read columns that the indexes do not have.
-        let projection = match look.is_none() && !meta.copies_rows() {
+        let projection = match validator.is_none() && !meta.copies_rows() {
             true => Projection::for_indexes(&meta.table, self.ids).map_err(DdlError::from)?,
             false => None,
         };
-        let waits_for = match self.outbox {
+        let bottleneck = match self.outbox {
             Some(_) => Bottleneck::Network,
             None => Bottleneck::ObjectStorage,
         };
-        let (ranges, mut batch) = (self.of.part.ranges(), KvBatch::new());
+        let (ranges, mut batch) = (self.shared.part.ranges(), KvBatch::new());
         let mut checkpoints = Checkpoints::new(engine, context);
-        while let Some(range) = state.position.rest_of(&ranges) {
-            let table = meta.rows_id(&range);
+        while let Some(range) = state.position.remaining_range(&ranges) {
+            let table = meta.physical_id_of(&range);
             self.encoders
                 .iter_mut()
                 .for_each(|encoder| encoder.set_table(table));
-            if let Some(look) = &mut look {
-                look.enter(range.clone()).await?;
+            if let Some(validator) = &mut validator {
+                validator.begin_range(range.clone()).await?;
             }
             let scan = match &projection {
                 Some(projection) => projection.scan(engine.store(), range, meta.snapshot, options),
@@ -334,21 +336,21 @@ impl<'a> ReadPass<'a> {
                     return Err(cancelled());
                 }
                 state.progress.bytes += batch.bytes() as u64;
-                if let Some(look) = &mut look {
-                    look.at(&mut batch).await?;
+                if let Some(validator) = &mut validator {
+                    validator.validate_batch(&mut batch).await?;
                 }
-                context.report.waiting_for(waits_for, self.sort(&batch)).await?;
-                state.position.pass(&batch);
+                context.report.waiting_for(bottleneck, self.sort(&batch)).await?;
+                state.position.advance_past(&batch);
                 state.rows += batch.len() as u64;
                 state.progress.rows = state.progress.rows.max(state.rows);
-                self.of.report(state.progress);
+                self.shared.report(state.progress);
                 is_due = self.wants_checkpoint(&checkpoints, batch.len());
             }
-            if let Some(look) = &mut look {
-                look.leave().await?;
+            if let Some(validator) = &mut validator {
+                validator.finish_range().await?;
             }
             if is_due {
-                let checkpoint = context.report.waiting_for(waits_for, self.checkpoint(state));
+                let checkpoint = context.report.waiting_for(bottleneck, self.checkpoint(state));
                 checkpoints.record(&checkpoint.await?).await?;
             }
         }
@@ -360,9 +362,11 @@ impl<'a> ReadPass<'a> {
     /// numbering.
     fn wants_checkpoint(&self, checkpoints: &Checkpoints<'_>, rows: usize) -> bool {
         let mut spilling = self.sorters.iter().filter(|sorter| !sorter.is_in_memory());
-        let is_due = checkpoints.has_waited(FREE_INTERVALS)
-            && spilling.any(|sorter| sorter.is_nearly_full(rows) || checkpoints.has_waited(FORCED_INTERVALS));
-        self.of.meta.import.is_none() && (is_due || self.of.context.pausing.is_cancelled())
+        let is_due = checkpoints.intervals_elapsed(EARLY_CHECKPOINT_INTERVALS)
+            && spilling.any(|sorter| {
+                sorter.is_nearly_full(rows) || checkpoints.intervals_elapsed(FORCED_CHECKPOINT_INTERVALS)
+            });
+        self.shared.meta.import.is_none() && (is_due || self.shared.context.pausing.is_cancelled())
     }
 
     /// Stores all entries so far, and returns the state from which another attempt can continue.
@@ -375,7 +379,7 @@ impl<'a> ReadPass<'a> {
             let runs = self.sorters[at].flush_runs().await.map_err(sort_error)?;
             let sorter = &self.sorters[at];
             fail_on_duplicates(
-                self.of.meta,
+                self.shared.meta,
                 self.ids[at],
                 &self.prefixes[at],
                 sorter.duplicates_found(),
@@ -384,7 +388,7 @@ impl<'a> ReadPass<'a> {
             self.stored[at].runs.add(runs);
             checkpoint.indexes.push(self.index_output(at, pushed).await?);
         }
-        checkpoint.progress = self.of.report(state.progress);
+        checkpoint.progress = self.shared.report(state.progress);
         Ok(checkpoint)
     }
 
@@ -398,11 +402,11 @@ impl<'a> ReadPass<'a> {
         at: usize,
         mut pushed: EntryDigest,
     ) -> Result<ReadIndexOutput, TaskError> {
-        let (stored, context) = (&mut self.stored[at], self.of.context);
+        let (stored, context) = (&mut self.stored[at], self.shared.context);
         let seed = context.subtask.ordinal.into();
         let runs = stored
             .runs
-            .store(&self.of.storage, &stored.path, seed, &context.cancel)
+            .store(&self.shared.storage, &stored.path, seed, &context.cancel)
             .await;
         pushed.merge(&stored.resumed);
         Ok(ReadIndexOutput {
@@ -416,27 +420,27 @@ impl<'a> ReadPass<'a> {
     /// Generates the index entries for a batch of rows, keyed by record key. The entries go to the local
     /// sorters or, in an in-memory shuffle, to the nodes that sort them.
     async fn sort(&mut self, rows: &KvBatch) -> Result<(), TaskError> {
-        if let Some(piece) = &mut self.statistics
-            && statistics::or_none(self.of.meta, piece.add(rows)).is_none()
+        if let Some(partial) = &mut self.statistics
+            && statistics::ok_or_warn(self.shared.meta, partial.add(rows)).is_none()
         {
             self.statistics = None;
         }
-        if let Some(copying) = &mut self.copying {
-            return copying.take(rows, &mut self.sorters).await;
+        if let Some(row_copy) = &mut self.row_copy {
+            return row_copy.add_batch(rows, &mut self.sorters).await;
         }
         let [mut key_buf, mut value_buf, mut extended] = std::mem::take(&mut self.buffers);
-        let lost = &self.of.part.lost;
-        let layout = self.of.meta.layout.as_ref().filter(|_| !lost.is_empty());
+        let lost = &self.shared.part.lost;
+        let layout = self.shared.meta.layout.as_ref().filter(|_| !lost.is_empty());
         let ranges = layout
             .iter()
-            .flat_map(|layout| self.ids.iter().map(|id| layout.of_index(*id)));
+            .flat_map(|layout| self.ids.iter().map(|id| layout.index_ranges(*id)));
         let ranges: Vec<_> = ranges.collect();
         for (index, (key, row)) in rows.iter().enumerate() {
             background::yield_periodically(index);
             let handle = try_row!(decode_record_handle(key));
-            let row = try_row!(self.extension.extend(row, handle, &mut extended));
+            let row = try_row!(self.extender.extend(row, handle, &mut extended));
             for (at, encoder) in self.encoders.iter_mut().enumerate() {
-                if !self.extension.index_includes_row(at) {
+                if !self.extender.index_includes_row(at) {
                     continue;
                 }
                 let prefix_len = self.prefixes[at].len();
@@ -466,7 +470,7 @@ impl<'a> ReadPass<'a> {
     async fn finish(mut self, state: &mut ReadState) -> Result<(), TaskError> {
         if let Some(mut outbox) = self.outbox.take() {
             let finished = self
-                .of
+                .shared
                 .context
                 .report
                 .waiting_for(Bottleneck::Network, outbox.flush());
@@ -486,14 +490,14 @@ impl<'a> ReadPass<'a> {
         let mut all = Vec::with_capacity(self.ids.len());
         for (at, sorter) in std::mem::take(&mut self.sorters).into_iter().enumerate() {
             let sorted = self
-                .of
+                .shared
                 .context
                 .report
                 .waiting_for(Bottleneck::ObjectStorage, sorter.finish());
             let sorted = sorted.await.map_err(sort_error)?;
             if !sorted.duplicates.is_empty() {
                 add_duplicates(
-                    self.of.meta,
+                    self.shared.meta,
                     self.ids[at],
                     &self.prefixes[at],
                     &sorted.duplicates,
@@ -520,12 +524,12 @@ impl<'a> ReadPass<'a> {
         }
         // Commit the presorted rows that bypassed the sort last. An attempt that fails is then unlikely to
         // leave rows in the store before it is retried.
-        let in_order = self.copying.take().and_then(|copying| copying.in_order);
-        if let (Some(in_order), [index]) = (in_order, &mut indexes[..]) {
-            index.ingested = in_order.finish().await?;
+        let ordered_ingest = self.row_copy.take().and_then(|row_copy| row_copy.ordered_ingest);
+        if let (Some(ordered_ingest), [index]) = (ordered_ingest, &mut indexes[..]) {
+            index.ingested = ordered_ingest.finish().await?;
             index.entries.merge(&index.ingested);
         }
-        self.of.report(state.progress);
+        self.shared.report(state.progress);
         state.output.indexes.extend(indexes);
         Ok(())
     }
@@ -548,20 +552,27 @@ impl<'a> ReadPass<'a> {
             .position(|ingest| ingest.index_id == index_id);
         let mut ingest = earlier.map(|at| state.ingested.remove(at)).unwrap_or_default();
         ingest.index_id = index_id;
-        let (of, before, progress) = (self.of, state.progress, &mut state.progress);
+        let (shared, before, progress) = (self.shared, state.progress, &mut state.progress);
         let report = |rows, bytes| {
             (progress.rows_written, progress.bytes_written) =
                 (before.rows_written + rows, before.bytes_written + bytes);
-            of.report(*progress);
+            shared.report(*progress);
         };
         let ingested = ingest
-            .run(of.engine, of.context, of.meta, prefix, &mut entries, report)
+            .run(
+                shared.engine,
+                shared.context,
+                shared.meta,
+                prefix,
+                &mut entries,
+                report,
+            )
             .await?;
         state.ingested.push(ingest);
         if ingested.is_none() {
             // The next attempt counts the rows and entries again.
             state.progress = Progress::default();
-            of.context.report.checkpoint(value(state)?).await?;
+            shared.context.report.checkpoint(to_value(state)?).await?;
         }
         ingested.ok_or_else(cancelled)
     }

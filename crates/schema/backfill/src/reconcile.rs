@@ -20,13 +20,13 @@ use ilmenite_task::{Progress, RetryStatus, SubtaskContext, TaskError};
 use serde_json::Value;
 
 use super::Backfill;
-use super::meta::{BuildMeta, ReconcilePart, cancelled, parse, store_error, value};
+use super::meta::{BuildMeta, ReconcilePart, cancelled, parse, store_error, to_value};
 
 /// The maximum duration of one lock wait. Cancellation is checked between waits.
 const LOCK_WAIT: Duration = Duration::from_secs(1);
 /// The retry policy for a key that other transactions keep locked. When it is exhausted the subtask fails,
 /// and the subtask is then retried a limited number of times.
-const KEY: RetryPolicy = RetryPolicy {
+const LOCKED_KEY_RETRY: RetryPolicy = RetryPolicy {
     max_attempts: 10_000,
     max_elapsed: Duration::from_secs(60),
     base_delay: Duration::from_millis(10),
@@ -37,7 +37,7 @@ const KEY: RetryPolicy = RetryPolicy {
 const KEYS_PER_BATCH: usize = 128;
 /// The batch size of the lock-free check that finds which of the keys written during the build have belonged
 /// to more than one row.
-const KEYS_LOOKED_AT: usize = 2048;
+const CHECK_BATCH_KEYS: usize = 2048;
 /// The maximum number of duplicate values recorded for the user to inspect.
 pub(crate) const MAX_CONFLICTS: usize = 100;
 
@@ -47,7 +47,7 @@ pub struct Reconciler<'a> {
     table: &'a TableInfo,
     index: &'a IndexInfo,
     codec: IndexCodec,
-    extension: RowExtender,
+    extender: RowExtender,
     encoder: IndexEncoder,
     snapshot: Timestamp,
     pub changed: u64,
@@ -73,7 +73,7 @@ impl<'a> Reconciler<'a> {
             table,
             index,
             codec,
-            extension: RowExtender::for_indexes(table, &[index_id])?,
+            extender: RowExtender::for_indexes(table, &[index_id])?,
             encoder,
             snapshot,
             changed: 0,
@@ -85,12 +85,12 @@ impl<'a> Reconciler<'a> {
     ///
     /// The other keys need no repair. Each has belonged to a single row, so the entry that DML wrote or
     /// removed for that row correctly supersedes any ingested entry.
-    pub async fn contested(&self, keys: &[Bytes]) -> Result<Vec<Bytes>> {
+    pub async fn contested_keys(&self, keys: &[Bytes]) -> Result<Vec<Bytes>> {
         let candidates = self.candidates(keys, self.store.timestamp().await?).await?;
-        let of_keys = candidates.chunk_by(|a, b| a.0 == b.0);
-        Ok(of_keys
-            .filter(|of| of.len() > 1)
-            .map(|of| keys[of[0].0].clone())
+        let groups = candidates.chunk_by(|a, b| a.0 == b.0);
+        Ok(groups
+            .filter(|group| group.len() > 1)
+            .map(|group| keys[group[0].0].clone())
             .collect())
     }
 
@@ -99,14 +99,14 @@ impl<'a> Reconciler<'a> {
     /// have is a true duplicate: it is left unchanged and returned as a conflict.
     ///
     /// `wait` is the lock wait timeout. With a zero timeout this transaction cannot take part in a deadlock.
-    pub async fn keys(
+    pub async fn reconcile_keys(
         &mut self,
         keys: &[Bytes],
         wait: Duration,
         options: CommitOptions,
     ) -> Result<Vec<Conflict>> {
         // Raise this work's priority, because other transactions may be waiting for these locks.
-        let _urgent = background::exempt_from_throttling();
+        let _exemption = background::exempt_from_throttling();
         let mut txn = Transaction::begin(self.store, TxnMode::Pessimistic).await?;
         let for_update_ts = self.store.timestamp().await?;
         let current = txn.lock(keys.to_vec(), for_update_ts, wait).await?;
@@ -178,7 +178,7 @@ impl<'a> Reconciler<'a> {
                 while at < keys.len() && keys[at] < key {
                     at += 1;
                 }
-                if keys.get(at).is_some_and(|ours| *ours == key) {
+                if keys.get(at).is_some_and(|wanted| *wanted == key) {
                     found.push((at, row));
                 }
             }
@@ -203,8 +203,8 @@ impl<'a> Reconciler<'a> {
             let Some(row) = row else { continue };
             let handle = id.handle.as_ref();
             let (mut row_key, mut row_value) = (Vec::new(), Vec::new());
-            let row = self.extension.extended(&row, handle)?;
-            if !self.extension.index_includes_row(0) {
+            let row = self.extender.extended(&row, handle)?;
+            if !self.extender.index_includes_row(0) {
                 continue;
             }
             self.encoder.set_table(id.table);
@@ -253,7 +253,7 @@ pub(super) async fn run(
         .scan(part.range.clone(), part.ts, options)
         .map_err(store_error)?;
     let mut batch = KvBatch::new();
-    let mut keys: Vec<Bytes> = Vec::with_capacity(KEYS_LOOKED_AT);
+    let mut keys: Vec<Bytes> = Vec::with_capacity(CHECK_BATCH_KEYS);
     let mut progress = Progress::default();
     let mut conflicts: Vec<Conflict> = Vec::new();
     'notes: while scan.next_batch(&mut batch).await.map_err(store_error)? {
@@ -263,7 +263,7 @@ pub(super) async fn run(
             if keys.last().is_some_and(|last| *last == key) {
                 continue;
             }
-            if keys.len() == KEYS_LOOKED_AT {
+            if keys.len() == CHECK_BATCH_KEYS {
                 conflicts.extend(reconcile_batch(engine, context, &mut reconciler, &keys).await?);
                 keys.clear();
                 if conflicts.len() >= MAX_CONFLICTS {
@@ -287,7 +287,7 @@ pub(super) async fn run(
         };
         return Err(BuildFailure { error, conflicts }.into());
     }
-    Ok(value(&reconciler.changed)?)
+    Ok(to_value(&reconciler.changed)?)
 }
 
 async fn reconcile_batch(
@@ -300,14 +300,14 @@ async fn reconcile_batch(
         return Err(cancelled());
     }
     let mut conflicts = Vec::new();
-    for keys in reconciler.contested(keys).await?.chunks(KEYS_PER_BATCH) {
-        conflicts.extend(under_locks(engine, context, reconciler, keys).await?);
+    for keys in reconciler.contested_keys(keys).await?.chunks(KEYS_PER_BATCH) {
+        conflicts.extend(reconcile_under_locks(engine, context, reconciler, keys).await?);
     }
     Ok(conflicts)
 }
 
 /// Reconciles all keys in one transaction if none is locked, and otherwise one key at a time.
-async fn under_locks(
+async fn reconcile_under_locks(
     engine: &Backfill,
     context: &SubtaskContext,
     reconciler: &mut Reconciler<'_>,
@@ -317,40 +317,40 @@ async fn under_locks(
         return Err(cancelled());
     }
     let options = engine.config.catalog.commit_options().map_err(DdlError::from)?;
-    match reconciler.keys(keys, Duration::ZERO, options).await {
+    match reconciler.reconcile_keys(keys, Duration::ZERO, options).await {
         Ok(conflicts) => return Ok(conflicts),
-        Err(error) if passes(&error) => {}
+        Err(error) if is_retryable(&error) => {}
         Err(error) => return Err(error.into()),
     }
     let mut conflicts = Vec::new();
     for key in keys {
-        conflicts.extend(one_key(engine, context, reconciler, key).await?);
+        conflicts.extend(reconcile_one_key(engine, context, reconciler, key).await?);
     }
     Ok(conflicts)
 }
 
 /// Returns whether a retry may succeed. `Cancelled` refers to the transaction here, not to the subtask: the
 /// transaction's locks expired while the node was suspended or disconnected.
-fn passes(error: &DdlError) -> bool {
+fn is_retryable(error: &DdlError) -> bool {
     matches!(error.class(), ErrorClass::Transient | ErrorClass::Cancelled)
 }
 
 /// Reconciles one key. Retries after lock timeouts and write conflicts until the retry policy is exhausted or
 /// the subtask is cancelled.
-async fn one_key(
+async fn reconcile_one_key(
     engine: &Backfill,
     context: &SubtaskContext,
     reconciler: &mut Reconciler<'_>,
     key: &Bytes,
 ) -> Result<Vec<Conflict>, TaskError> {
-    let mut attempts = KEY.begin();
+    let mut attempts = LOCKED_KEY_RETRY.begin();
     loop {
         if context.cancel.is_cancelled() {
             return Err(cancelled());
         }
         let options = engine.config.catalog.commit_options().map_err(DdlError::from)?;
         let error = match reconciler
-            .keys(std::slice::from_ref(key), LOCK_WAIT, options)
+            .reconcile_keys(std::slice::from_ref(key), LOCK_WAIT, options)
             .await
         {
             Ok(outcome) => {
@@ -362,7 +362,7 @@ async fn one_key(
             Err(error) => error,
         };
         let attempt = attempts.number();
-        let Some(pause) = attempts.record_failure().filter(|_| passes(&error)) else {
+        let Some(pause) = attempts.record_failure().filter(|_| is_retryable(&error)) else {
             return Err(error.into());
         };
         let now_ms = clock::wall_ms();

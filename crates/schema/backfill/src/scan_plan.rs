@@ -13,9 +13,9 @@ use ilmenite_table::{SizedKeyRange, split_range_by_size};
 use ilmenite_task::{GatherInput, PAGE_SUBTASKS, TaskError};
 use serde::{Deserialize, Serialize};
 
-use crate::meta::{BackfillRowSource, BuildMeta, COPIES, ReadMeta, store_error, value};
-use crate::plan::{PlanPage, check_cover, cursor_of, file_groups};
-use crate::sizing::{least_subtask_bytes, scan_bytes};
+use crate::meta::{BackfillRowSource, BuildMeta, COPIES, ReadMeta, store_error, to_value};
+use crate::plan::{PlanPage, check_cover, file_groups, parse_cursor};
+use crate::sizing::{min_subtask_bytes, scan_bytes};
 
 /// A page ends after this many regions, or after this many tables, partitions and indexes.
 const PAGE_REGIONS: usize = 4096;
@@ -101,7 +101,7 @@ pub(crate) struct ScanPlanner<'a> {
     pub targets: Vec<ScanTarget>,
     pub ts: Timestamp,
     /// Whether a scan may be limited to the range between a target's first and last key.
-    pub trims: bool,
+    pub trims_to_occupied_range: bool,
     /// The estimated number of rows in the table, or 0 if unknown.
     pub rows: u64,
     pub slots: u32,
@@ -139,7 +139,7 @@ impl ScanPlanner<'_> {
                 return Ok((Vec::new(), Some(cursor)));
             }
         }
-        let scans = self.cut(extents, &cursor)?;
+        let scans = self.split_extents(extents, &cursor)?;
         Ok((scans, (!is_last).then_some(cursor)))
     }
 
@@ -196,7 +196,11 @@ impl ScanPlanner<'_> {
             .first_regions(&occupied, PAGE_REGIONS)
             .await
             .map_err(store_error)?;
-        let mut range = if self.trims { occupied.clone() } else { all };
+        let mut range = if self.trims_to_occupied_range {
+            occupied.clone()
+        } else {
+            all
+        };
         if !is_first {
             range.start = occupied.start.clone();
         }
@@ -243,15 +247,18 @@ impl ScanPlanner<'_> {
         Ok((keys < PROBE_KEYS).then_some(keys as u64))
     }
 
-    fn cut(&self, extents: Vec<Extent>, cursor: &ScanCursor) -> Result<Vec<PlannedScan>, TaskError> {
-        let least_bytes =
-            least_subtask_bytes(cursor.totals.iter().map(|total| total.bytes).sum(), self.slots);
+    fn split_extents(
+        &self,
+        extents: Vec<Extent>,
+        cursor: &ScanCursor,
+    ) -> Result<Vec<PlannedScan>, TaskError> {
+        let min_bytes = min_subtask_bytes(cursor.totals.iter().map(|total| total.bytes).sum(), self.slots);
         let mut scans: Vec<PlannedScan> = Vec::new();
         for extent in extents {
             let ScanTotal { index_id, bytes, .. } = extent.size;
             let total = cursor.totals.iter().find(|total| total.index_id == index_id);
             let total = total.unwrap_or(&extent.size);
-            let target_bytes = scan_bytes(total.bytes, self.slots).max(least_bytes);
+            let target_bytes = scan_bytes(total.bytes, self.slots).max(min_bytes);
             let ranges = split_range_by_size(&extent.range, &extent.regions, target_bytes);
             check_cover(&extent.range, &ranges)?;
             // The estimate of a table that needs several pages may have timed out.
@@ -304,7 +311,7 @@ pub(crate) async fn plan_read(
     input: &GatherInput<'_>,
     meta: &BuildMeta,
 ) -> Result<PlanPage, TaskError> {
-    let (cursor, planned_groups) = match cursor_of(input)? {
+    let (cursor, planned_groups) = match parse_cursor(input)? {
         Some(ReadCursor::Files(groups)) => (None, groups),
         Some(ReadCursor::Table(cursor)) => (Some(cursor), 0),
         None => (None, 0),
@@ -321,7 +328,7 @@ pub(crate) async fn plan_read(
     let mut subtasks = Vec::new();
     for scan in scans {
         let whole = scan.is_whole && meta.import.is_none() && meta.layout.is_none();
-        subtasks.push(value(&ReadMeta {
+        subtasks.push(to_value(&ReadMeta {
             range: scan.range,
             more: scan.more,
             whole,
@@ -337,20 +344,23 @@ pub(crate) async fn plan_read(
         next = (end < groups.len()).then_some(ReadCursor::Files(end));
         reason = format!("{} files in {} parts; {reason}", import.files.len(), groups.len());
         for parts in groups.into_iter().take(end).skip(planned_groups) {
-            subtasks.push(value(&ReadMeta::of(BackfillRowSource::Files(parts), 0))?);
+            subtasks.push(to_value(&ReadMeta::from_source(
+                BackfillRowSource::Files(parts),
+                0,
+            ))?);
         }
     }
     PlanPage::new(subtasks, reason, next)
 }
 
 fn rows_planner<'a>(store: &'a StoreRef, meta: &BuildMeta, slots: u32) -> ScanPlanner<'a> {
-    let of_import = meta.import.as_ref().map(|import| import.state.with_rows.clone());
-    let ids = of_import.unwrap_or_else(|| meta.ids_read());
+    let import_ids = meta.import.as_ref().map(|import| import.state.with_rows.clone());
+    let ids = import_ids.unwrap_or_else(|| meta.source_table_ids());
     ScanPlanner {
         store,
         targets: ids.into_iter().map(ScanTarget::Rows).collect(),
         ts: meta.snapshot,
-        trims: true,
+        trims_to_occupied_range: true,
         rows: meta.rows,
         slots,
     }

@@ -7,13 +7,13 @@ use ilmenite_sort::{MergeResources, SubtaskSize};
 pub(crate) const SCAN_BYTES: u64 = 2 << 20;
 
 /// Returns how many indexes one scan can sort within a subtask's memory budget (`slot_bytes`), and the budget
-/// of each sorter in bytes. Every sorter gets at least `least_bytes`.
-pub fn sorters(slot_bytes: u64, indexes: usize, least_bytes: u64) -> (usize, u64) {
+/// of each sorter in bytes. Every sorter gets at least `min_bytes`.
+pub fn sorters_per_scan(slot_bytes: u64, indexes: usize, min_bytes: u64) -> (usize, u64) {
     let bytes = slot_bytes.saturating_sub(SCAN_BYTES);
-    let indexes_per_scan = (bytes / least_bytes.max(1)).clamp(1, indexes.max(1) as u64);
+    let indexes_per_scan = (bytes / min_bytes.max(1)).clamp(1, indexes.max(1) as u64);
     (
         indexes_per_scan as usize,
-        (bytes / indexes_per_scan).max(least_bytes),
+        (bytes / indexes_per_scan).max(min_bytes),
     )
 }
 
@@ -21,12 +21,12 @@ pub fn sorters(slot_bytes: u64, indexes: usize, least_bytes: u64) -> (usize, u64
 pub(crate) const BATCH_BYTES: usize = 256 << 10;
 /// The number of batches in flight during an ingest: the batch that the merge is filling and the batches that
 /// the store is processing.
-const BATCHES: u64 = 4;
+const BATCHES_IN_FLIGHT: u64 = 4;
 
 /// Returns the part of a subtask's memory budget that write&ingest uses for reading sorted runs. Planning and
 /// execution must use the same value.
 pub fn merge_budget_bytes(slot_bytes: u64) -> usize {
-    slot_bytes.saturating_sub(BATCHES * BATCH_BYTES as u64) as usize
+    slot_bytes.saturating_sub(BATCHES_IN_FLIGHT * BATCH_BYTES as u64) as usize
 }
 
 /// The bounds on the size of a subtask, in bytes. The upper bound is exceeded only to stay within
@@ -62,27 +62,27 @@ pub fn scan_bytes(total_bytes: u64, slots: u32) -> u64 {
     let bytes = (per_slot / SUBTASKS_PER_SLOT).min(balanced).min(elastic);
     bytes
         .clamp(MIN_SCAN_BYTES, MAX_SUBTASK_BYTES)
-        .max(least_subtask_bytes(total_bytes, slots))
+        .max(min_subtask_bytes(total_bytes, slots))
 }
 
 /// Returns the subtask size below which a step over `total_bytes` would have too many subtasks.
-pub(crate) fn least_subtask_bytes(total_bytes: u64, slots: u32) -> u64 {
+pub(crate) fn min_subtask_bytes(total_bytes: u64, slots: u32) -> u64 {
     total_bytes / MAX_SUBTASKS.max(BALANCED_SUBTASKS_PER_SLOT * u64::from(slots))
 }
 
 /// Returns the memory and size of the subtasks that merge and ingest an index of `total_bytes`. `is_shared`
 /// specifies whether the runs are in object storage, so that further nodes can join.
 pub fn merge_resources(total_bytes: u64, slots: u32, slot_bytes: u64, is_shared: bool) -> MergeResources {
-    let in_parts = |parts: u64| total_bytes.div_ceil(parts.max(1)).min(MAX_SUBTASK_BYTES);
+    let part_bytes = |parts: u64| total_bytes.div_ceil(parts.max(1)).min(MAX_SUBTASK_BYTES);
     let (preferred_bytes, max_bytes) = match is_shared {
         // Each range costs two requests for every run, so a few slots get few ranges each.
         true => {
             let per_slot = (u64::from(slots) / SUBTASKS_PER_SLOT).clamp(1, SUBTASKS_PER_SLOT);
             let parts = (per_slot * u64::from(slots)).max(SUBTASKS_PER_SLOT);
-            (scan_bytes(total_bytes, slots), in_parts(parts))
+            (scan_bytes(total_bytes, slots), part_bytes(parts))
         }
         false => (
-            in_parts(slots.into()).max(least_subtask_bytes(total_bytes, slots)),
+            part_bytes(slots.into()).max(min_subtask_bytes(total_bytes, slots)),
             0,
         ),
     };

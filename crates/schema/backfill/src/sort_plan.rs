@@ -27,12 +27,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::Backfill;
 use crate::conflict_resolution::collect_read_bytes;
-use crate::inputs::{SubtaskPages, runs_of};
+use crate::inputs::{SubtaskPages, subtask_runs};
 use crate::meta::{
     BuildMeta, COPIES, MERGE_STEP, MergeMeta, READ_STEP, ReadOutput, SORT_STEPS, SubtaskRange, parse,
-    store_error, value,
+    store_error, to_value,
 };
-use crate::plan::{PlanPage, check_cover, cursor_of};
+use crate::plan::{PlanPage, check_cover, parse_cursor};
 use crate::sizing::merge_resources;
 
 /// The number of an index's regions whose boundaries the ingest ranges try to follow. A new index has few.
@@ -82,8 +82,8 @@ struct MergePass {
 impl MergePass {
     /// Returns the number of equal groups into which `inputs` inputs with the given overlap are divided.
     fn groups(&self, inputs: u64, overlap: u64) -> u64 {
-        let most_inputs = (inputs * self.max_fan_in / overlap.max(1)).max(1);
-        let groups = overlap.div_ceil(self.fan_in).max(inputs.div_ceil(most_inputs));
+        let max_inputs = (inputs * self.max_fan_in / overlap.max(1)).max(1);
+        let groups = overlap.div_ceil(self.fan_in).max(inputs.div_ceil(max_inputs));
         groups.min(inputs)
     }
 }
@@ -154,7 +154,7 @@ pub(crate) async fn plan_sort(
         .copied()
         .filter(|id| *id >= COPIES)
         .collect();
-    let mut cursor: SortCursor = cursor_of(input)?.unwrap_or_default();
+    let mut cursor: SortCursor = parse_cursor(input)?.unwrap_or_default();
     let mut subtasks = Vec::new();
     while subtasks.len() < PAGE_SUBTASKS {
         let Some(index) = &mut cursor.index else {
@@ -167,7 +167,7 @@ pub(crate) async fn plan_sort(
             continue;
         };
         if let Some(subtask) = index.next_subtask() {
-            subtasks.push(value(&subtask)?);
+            subtasks.push(to_value(&subtask)?);
             cursor.has_subtasks = true;
         } else if let Some(window) = index.windows.pop_front() {
             planner.split_window(index, window).await?;
@@ -184,13 +184,13 @@ pub(crate) async fn plan_sort(
     if cursor.index.is_some() || cursor.indexes < ids.len() {
         return PlanPage::new(subtasks, reason, Some(cursor));
     }
-    if !planner.merges() {
+    if !planner.is_merge_step() {
         subtasks.extend(
             planner
                 .statistics_subtask()
                 .await?
                 .as_ref()
-                .map(value)
+                .map(to_value)
                 .transpose()?,
         );
         return Ok(PlanPage::last(subtasks, reason));
@@ -214,7 +214,7 @@ struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    fn merges(&self) -> bool {
+    fn is_merge_step(&self) -> bool {
         self.input.step % SORT_STEPS == MERGE_STEP
     }
 
@@ -254,21 +254,21 @@ impl Planner<'_> {
             return Ok(None);
         }
         let (name, resources) = (self.meta.index_name(index_id), self.resources(layout.bytes));
-        let counted = format!(
+        let summary = format!(
             "{name}: {} sorted runs, at most {} overlapping",
             layout.runs, layout.overlap
         );
         let mut pass = None;
-        if self.merges() {
+        if self.is_merge_step() {
             let schedule = resources.schedule(&self.engine.storage(self.meta).await?, layout);
             if schedule.passes == 0 {
                 self.reasons
-                    .push(format!("{counted}; reading them together is cheapest"));
+                    .push(format!("{summary}; reading them together is cheapest"));
                 return Ok(None);
             }
             let (passes, fan_in) = (schedule.passes, schedule.fan_in);
             self.reasons.push(format!(
-                "{counted}; {passes} merge passes remain, this one with a fan-in of {fan_in}"
+                "{summary}; {passes} merge passes remain, this one with a fan-in of {fan_in}"
             ));
             pass = Some(MergePass {
                 level: ordinal,
@@ -276,10 +276,10 @@ impl Planner<'_> {
                 max_fan_in: schedule.max_fan_in,
             });
         } else {
-            self.reasons.push(counted);
+            self.reasons.push(summary);
         }
         let fan_in = pass.map_or(layout.overlap, |pass| pass.fan_in);
-        let least_subtasks = (layout.bytes / resources.size.for_fan_in(fan_in)).max(1);
+        let min_subtasks = (layout.bytes / resources.size.for_fan_in(fan_in)).max(1);
         self.sections = None;
         Ok(Some(IndexCursor {
             index_id,
@@ -290,7 +290,7 @@ impl Planner<'_> {
             windows: VecDeque::new(),
             ranges: VecDeque::new(),
             planned_groups: 0,
-            discards: (consumed.ordinals.len() as u64).div_ceil(least_subtasks) as u32,
+            discards: (consumed.ordinals.len() as u64).div_ceil(min_subtasks) as u32,
             consumed,
         }))
     }
@@ -321,7 +321,7 @@ impl Planner<'_> {
             }
             end = start;
         }
-        levels.push(SubtaskRange::of_step(self.input.task, self.step(READ_STEP)));
+        levels.push(SubtaskRange::for_step(self.input.task, self.step(READ_STEP)));
         Ok(levels)
     }
 
@@ -329,7 +329,7 @@ impl Planner<'_> {
     async fn measure(&self, index_id: IndexId, level: &SubtaskRange) -> Result<RunLayout, TaskError> {
         let mut outputs = SubtaskPages::new(self.input.subtasks, level.clone());
         let mut layout = RunLayout::default();
-        while !outputs.rest().ordinals.is_empty() {
+        while !outputs.remaining().ordinals.is_empty() {
             let mut survey = RunSurvey::without_sample(level.ordinals.len());
             self.survey_section(&mut outputs, index_id, &mut survey).await?;
             layout.append(survey.layout());
@@ -346,14 +346,14 @@ impl Planner<'_> {
     ) -> Result<Option<TableId>, TaskError> {
         let mut section: Option<(Option<TableId>, KeyRange)> = None;
         while let Some(subtask) = outputs.next().await? {
-            let (partition, runs) = runs_of(&subtask, index_id)?;
-            let partition = partition.filter(|_| !self.meta.is_of_all_rows(index_id));
+            let (partition, runs) = subtask_runs(&subtask, index_id)?;
+            let partition = partition.filter(|_| !self.meta.spans_all_partitions(index_id));
             let range = match subtask.step % SORT_STEPS {
                 MERGE_STEP => parse::<MergeMeta>(&subtask.meta)?.range.range(),
                 _ => KeyRange::default(),
             };
-            let own = (partition, range);
-            if *section.get_or_insert_with(|| own.clone()) != own {
+            let section_key = (partition, range);
+            if *section.get_or_insert_with(|| section_key.clone()) != section_key {
                 outputs.put_back(subtask);
                 break;
             }
@@ -371,7 +371,7 @@ impl Planner<'_> {
         index.partition = self
             .survey_section(&mut outputs, index.index_id, &mut survey)
             .await?;
-        index.sections = outputs.rest();
+        index.sections = outputs.remaining();
         self.sections = Some(outputs);
         let Some(all) = survey.inputs_in(&KeyRange::default()) else {
             return Ok(());
@@ -434,7 +434,7 @@ impl Planner<'_> {
         if self.meta.import.is_none() {
             return Ok(None);
         }
-        let reads = SubtaskRange::of_step(self.input.task, self.step(READ_STEP));
+        let reads = SubtaskRange::for_step(self.input.task, self.step(READ_STEP));
         let first = SubtaskPages::new(self.input.subtasks, reads.clone())
             .next_output::<ReadOutput>()
             .await?;

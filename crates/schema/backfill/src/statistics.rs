@@ -17,54 +17,54 @@ use serde_json::Value;
 use super::Backfill;
 use super::inputs::SubtaskPages;
 use super::meta::{
-    BuildMeta, COPIES, IngestOutput, MergeMeta, PartialStatisticsFile, ReadOutput, cancelled, value,
+    BuildMeta, COPIES, IngestOutput, MergeMeta, PartialStatisticsFile, ReadOutput, cancelled, to_value,
 };
 
-/// Statistics collection uses `1 / MEMORY_SHARE` of the memory that a subtask's sorter can spare. Collection
-/// is skipped if that is less than `LEAST_MEMORY_BYTES`.
-const MEMORY_SHARE: u64 = 8;
-const LEAST_MEMORY_BYTES: u64 = 512 << 10;
+/// Statistics collection uses `1 / MEMORY_DIVISOR` of the memory that a subtask's sorter can spare.
+/// Collection is skipped if that is less than `MIN_MEMORY_BYTES`.
+const MEMORY_DIVISOR: u64 = 8;
+const MIN_MEMORY_BYTES: u64 = 512 << 10;
 
 /// Returns the memory that a read subtask reserves for collecting statistics, in bytes, or 0 if it collects
 /// none.
 pub(super) fn memory_bytes(meta: &BuildMeta, spare_bytes: u64) -> u64 {
-    let bytes = (spare_bytes / MEMORY_SHARE).min(SAMPLE_BYTES / 2);
+    let bytes = (spare_bytes / MEMORY_DIVISOR).min(SAMPLE_BYTES / 2);
     let sees_all_rows = meta.import.is_some() && !meta.is_in_place();
-    match sees_all_rows && !meta.finds_conflicts() && bytes >= LEAST_MEMORY_BYTES {
+    match sees_all_rows && !meta.finds_conflicts() && bytes >= MIN_MEMORY_BYTES {
         true => bytes,
         false => 0,
     }
 }
 
-pub(super) fn or_none<T>(meta: &BuildMeta, made: Result<T, impl Into<DdlError>>) -> Option<T> {
-    let without = |error: DdlError| {
+pub(super) fn ok_or_warn<T>(meta: &BuildMeta, result: Result<T, impl Into<DdlError>>) -> Option<T> {
+    let warn = |error: DdlError| {
         tracing::warn!(job = meta.job_id, %error, "cannot collect statistics during the import; the table will have none until it is analyzed");
     };
-    made.map_err(|error| without(error.into())).ok()
+    result.map_err(|error| warn(error.into())).ok()
 }
 
 /// Writes a subtask's partial statistics to object storage, under the prefix of the current attempt. Returns
 /// `None` if the write fails, and an error only if the subtask was cancelled.
-pub(super) async fn leave(
+pub(super) async fn write_partial(
     engine: &Backfill,
     context: &SubtaskContext,
     meta: &BuildMeta,
     storage: &ObjectStorage,
-    piece: PartialStatistics,
+    partial: PartialStatistics,
 ) -> Result<Option<PartialStatisticsFile>, TaskError> {
     let prefix = engine.run_prefix(context);
-    let packed = piece.pack();
+    let packed = partial.pack();
     let (path, bytes) = (format!("{prefix}/statistics"), packed.len() as u64);
     let put = storage.put(&path, packed, &context.cancel).await;
     if context.cancel.is_cancelled() {
         return Err(cancelled());
     }
-    Ok(or_none(meta, put).map(|()| PartialStatisticsFile { path, bytes }))
+    Ok(ok_or_warn(meta, put).map(|()| PartialStatisticsFile { path, bytes }))
 }
 
 /// Runs the write&ingest subtask that merges and stores the table's statistics instead of ingesting entries.
 /// The subtask is idempotent.
-pub(super) async fn keep(
+pub(super) async fn run_merge(
     engine: &Backfill,
     context: &SubtaskContext,
     meta: &BuildMeta,
@@ -72,19 +72,19 @@ pub(super) async fn keep(
     part: &MergeMeta,
 ) -> Result<Value, TaskError> {
     let memory_bytes = engine.slot_budget_bytes().min(SAMPLE_BYTES);
-    let _memory = engine.take_memory(memory_bytes, context).await?;
-    let kept = add_up(engine, context, meta, storage, part, memory_bytes).await;
+    let _memory = engine.acquire_memory(memory_bytes, context).await?;
+    let merged = merge_and_store(engine, context, meta, storage, part, memory_bytes).await;
     if context.cancel.is_cancelled() {
         return Err(cancelled());
     }
-    or_none(meta, kept);
-    Ok(value(&IngestOutput {
+    ok_or_warn(meta, merged);
+    Ok(to_value(&IngestOutput {
         index_id: COPIES,
         ..IngestOutput::default()
     })?)
 }
 
-async fn add_up(
+async fn merge_and_store(
     engine: &Backfill,
     context: &SubtaskContext,
     meta: &BuildMeta,
@@ -110,12 +110,12 @@ async fn add_up(
             .await?;
         all.merge_packed(&packed)?;
     }
-    let made = all.statistics();
+    let merged = all.statistics();
     // The shadow table has only ever contained these rows, so the store has exactly one MVCC version of each.
     let statistics = TableStatistics {
         version: meta.snapshot.0,
-        stored_rows: made.rows,
-        ..made
+        stored_rows: merged.rows,
+        ..merged
     };
     Ok(ilmenite_stats::write(
         engine.store(),

@@ -7,7 +7,7 @@ use ilmenite_task::{SubtaskReader, Task, TaskError};
 
 use crate::distinct_counts::{DistinctCounts, KeyColumns};
 use crate::import::ImportDiagnostics;
-use crate::inputs::{SubtaskPages, output_of};
+use crate::inputs::{SubtaskPages, parse_output};
 use crate::meta::{
     BuildMeta, FinishOutput, INGEST_STEP, IngestOutput, MERGE_STEP, MergeOutput, READ_STEP, ReadOutput,
     SORT_STEPS, SubtaskRange, VERIFY_STEP, VerifyPart, parse,
@@ -64,16 +64,16 @@ pub struct BackfillTotals {
     pub conflicting: u64,
     /// The smallest generated AUTO_INCREMENT value of an import, and the number of its subtasks that had
     /// generated or explicit values.
-    pub least_auto_id: Option<u64>,
+    pub min_auto_id: Option<u64>,
     pub numbered_subtasks: u32,
 }
 
 impl BackfillTotals {
     pub async fn read(reader: &SubtaskReader, task: &Task, meta: &BuildMeta) -> Result<Self, TaskError> {
-        let first = meta.steps_before();
+        let first = meta.steps_before_read();
         let index = |id: &IndexId| IndexTotals {
             id: *id,
-            columns: meta.table.index_by_id(*id).and_then(KeyColumns::of),
+            columns: meta.table.index_by_id(*id).and_then(KeyColumns::for_index),
             ..IndexTotals::default()
         };
         let mut totals = BackfillTotals {
@@ -84,20 +84,20 @@ impl BackfillTotals {
         // A shuffle repeats the steps for the ranges that it lost.
         let sorts = if meta.layout.is_some() { 2 } else { 1 };
         for step in first..first + sorts * SORT_STEPS {
-            let mut subtasks = SubtaskPages::new(reader, SubtaskRange::of_step(task, step));
+            let mut subtasks = SubtaskPages::new(reader, SubtaskRange::for_step(task, step));
             while let Some(subtask) = subtasks.next().await? {
                 match step % SORT_STEPS {
                     INGEST_STEP => {
-                        let output: IngestOutput = output_of(&subtask)?;
+                        let output: IngestOutput = parse_output(&subtask)?;
                         let (id, partition) = (output.index_id, output.partition);
                         totals.add_ingested(meta, id, partition, &output.ingested, output.distinct);
                     }
                     MERGE_STEP => {
-                        totals.objects += output_of::<MergeOutput>(&subtask)?.runs.summary().objects
+                        totals.objects += parse_output::<MergeOutput>(&subtask)?.runs.summary().objects
                     }
-                    _ if step == first => totals.add_read(meta, output_of(&subtask)?),
+                    _ if step == first => totals.add_read(meta, parse_output(&subtask)?),
                     _ => {
-                        let output: ReadOutput = output_of(&subtask)?;
+                        let output: ReadOutput = parse_output(&subtask)?;
                         output
                             .indexes
                             .iter()
@@ -114,7 +114,7 @@ impl BackfillTotals {
         self.conflicting += read.conflicting;
         self.diagnostics.add(&read.diagnostics);
         let (generated, explicit) = (read.diagnostics.first_auto_id, read.diagnostics.greatest_own_id);
-        self.least_auto_id = self.least_auto_id.into_iter().chain(generated).min();
+        self.min_auto_id = self.min_auto_id.into_iter().chain(generated).min();
         self.numbered_subtasks += u32::from(generated.or(explicit).is_some());
         for output in read.indexes {
             self.add_runs(&output.runs);
@@ -167,12 +167,12 @@ impl FinishTotals {
             digests: vec![Default::default(); meta.index_ids.len()],
             ..FinishTotals::default()
         };
-        let mut subtasks = SubtaskPages::new(reader, SubtaskRange::of_step(task, VERIFY_STEP));
+        let mut subtasks = SubtaskPages::new(reader, SubtaskRange::for_step(task, VERIFY_STEP));
         while let Some(subtask) = subtasks.next().await? {
             if totals.ts.is_none() {
                 totals.ts = Some(parse::<VerifyPart>(&subtask.meta)?.ts);
             }
-            let output: FinishOutput = output_of(&subtask)?;
+            let output: FinishOutput = parse_output(&subtask)?;
             totals.met_writers |= output.met_writers;
             for (id, digest) in output.digests {
                 if let Some(at) = meta.index_ids.iter().position(|other| *other == id) {

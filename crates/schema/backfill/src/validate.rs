@@ -17,7 +17,7 @@
 //! 1. Add a state to the table definition in which writers enforce the constraint. Set the state in
 //!    `schema::begin_alter`, clear it in `schema::rollback_alter`, and detect it in
 //!    `schema::needs_validation_scan`, which makes the job run this validation.
-//! 2. Implement a [`RowCheck`], and create it from the same state in `checks_of`.
+//! 2. Implement a [`RowCheck`], and create it from the same state in `row_checks`.
 //! 3. Publish the constraint in `schema::publish_alter`.
 
 mod exchange;
@@ -49,14 +49,18 @@ pub use validate_task::{VALIDATE_KIND, ValidateKind, ValidateOutput};
 /// table.
 #[async_trait]
 pub(crate) trait RowCheck: Send {
-    /// Returns the first row of the batch that violates the constraint, if any. `first` is the 1-based number
-    /// of the batch's first row in the table, for error messages.
-    async fn check(&mut self, rows: &StoredRowBatch, first: u64) -> Result<Option<Violation>, TaskError>;
+    /// Returns the first row of the batch that violates the constraint, if any. `first_row_number` is the
+    /// 1-based number of the batch's first row in the table, for error messages.
+    async fn check(
+        &mut self,
+        rows: &StoredRowBatch,
+        first_row_number: u64,
+    ) -> Result<Option<Violation>, TaskError>;
 }
 
 /// Returns the checks that the table's rows must pass, based on the schema states of its columns and
 /// constraints.
-fn checks_of(engine: &Backfill, meta: &BuildMeta) -> Result<Vec<Box<dyn RowCheck>>> {
+fn row_checks(engine: &Backfill, meta: &BuildMeta) -> Result<Vec<Box<dyn RowCheck>>> {
     let mut checks: Vec<Box<dyn RowCheck>> = Vec::new();
     if !meta.only_foreign_keys {
         checks = value_checks(&meta.table)?;
@@ -95,11 +99,11 @@ pub(crate) fn value_checks(table: &TableInfo) -> Result<Vec<Box<dyn RowCheck>>> 
 pub(crate) async fn all_violations(
     check: &mut dyn RowCheck,
     rows: &StoredRowBatch,
-    first: u64,
+    first_row_number: u64,
 ) -> Result<Vec<Violation>, TaskError> {
     let (mut all, mut start) = (Vec::new(), 0);
     while let Some(mut violation) = check
-        .check(&rows.starting_at(start), first + start as u64)
+        .check(&rows.starting_at(start), first_row_number + start as u64)
         .await?
     {
         violation.at += start;
@@ -123,7 +127,7 @@ pub(crate) struct Violation {
 impl Violation {
     /// Turns the failure to compute a value of row `at` into a violation, if the row's values are the cause.
     /// `cause` has the name of the column or constraint and those values.
-    pub(crate) fn of_expression(
+    pub(crate) fn from_expression_error(
         at: usize,
         error: ilmenite_table::Error,
         cause: Option<(String, String)>,

@@ -22,9 +22,9 @@ use crate::Backfill;
 /// garbage collection.
 const PAIRS_PER_SNAPSHOT: usize = 1 << 15;
 /// The factors by which the vectors must multiply or shrink, or crowd into a few lists, for a model to be stale.
-const GROWTH: u64 = 2;
-const SHRINKAGE: u64 = 4;
-const CROWDING: f64 = 2.0;
+const STALE_GROWTH_FACTOR: u64 = 2;
+const STALE_SHRINK_FACTOR: u64 = 4;
+const STALE_CROWDING_FACTOR: f64 = 2.0;
 /// The share of the vectors that may be far from their centroids. It is a tenth after training.
 const FAR_SHARE: f64 = 0.35;
 
@@ -147,15 +147,17 @@ impl Backfill {
         // Most of an index can be uncoded even after training, so that list counts only when it holds all.
         let uncoded = sizes.remove(&UNCODED_LIST.into()).unwrap_or(0);
         Ok(
-            if rows >= MIN_TRAINING_ROWS && (rows >= GROWTH * trained || trained < MIN_TRAINING_ROWS) {
+            if rows >= MIN_TRAINING_ROWS
+                && (rows >= STALE_GROWTH_FACTOR * trained || trained < MIN_TRAINING_ROWS)
+            {
                 Some("the number of vectors has grown")
-            } else if model.is_some() && rows <= trained / SHRINKAGE {
+            } else if model.is_some() && rows <= trained / STALE_SHRINK_FACTOR {
                 Some("the number of vectors has shrunk")
             } else {
                 let has_drifted = |before: f64| {
                     uncoded == rows
                         || far as f64 > FAR_SHARE * rows as f64
-                        || crowding(sizes.values().copied()) > CROWDING * before
+                        || crowding(sizes.values().copied()) > STALE_CROWDING_FACTOR * before
                 };
                 model
                     .is_some_and(|model| has_drifted(model.crowding()))

@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::Backfill;
 use crate::checkpoint::{Checkpoints, ScanPosition, restore};
 use crate::conflict::add_duplicates;
-use crate::meta::{BuildMeta, COPIES, FinishOutput, VerifyPart, cancelled, parse, store_error, value};
+use crate::meta::{BuildMeta, COPIES, FinishOutput, VerifyPart, cancelled, parse, store_error, to_value};
 
 /// The number of rows or entries that one scan reads. A checkpoint is possible only between two scans.
 const SCAN_KEYS: usize = 2 << 20;
@@ -54,7 +54,7 @@ impl DigestSource {
             false => Projection::for_indexes(&meta.table, ids)?,
         };
         Ok(DigestSource::Rows(
-            Box::new(meta.extension(ids)?),
+            Box::new(meta.extender(ids)?),
             meta.encoders(ids)?,
             projection,
         ))
@@ -64,15 +64,15 @@ impl DigestSource {
         &mut self,
         meta: &BuildMeta,
         scan: RangeDigest<'_>,
-        seen: impl FnMut(&KvBatch) -> ilmenite_table::Result<()>,
+        on_batch: impl FnMut(&KvBatch) -> ilmenite_table::Result<()>,
     ) -> ilmenite_table::Result<Vec<EntryDigest>> {
         match self {
-            DigestSource::Entries => Ok(vec![scan.digest_entries(|_, _| Ok(true), seen).await?]),
-            DigestSource::Copies(copier) => Ok(vec![scan.digest_copies(copier, seen).await?]),
-            DigestSource::Rows(extension, encoders, projection) => {
-                let table = meta.rows_id(&scan.range);
+            DigestSource::Entries => Ok(vec![scan.digest_entries(|_, _| Ok(true), on_batch).await?]),
+            DigestSource::Copies(copier) => Ok(vec![scan.digest_copies(copier, on_batch).await?]),
+            DigestSource::Rows(extender, encoders, projection) => {
+                let table = meta.physical_id_of(&scan.range);
                 encoders.iter_mut().for_each(|encoder| encoder.set_table(table));
-                scan.digest_expected_entries(projection.as_ref(), extension, encoders, seen)
+                scan.digest_expected_entries(projection.as_ref(), extender, encoders, on_batch)
                     .await
             }
         }
@@ -87,7 +87,7 @@ pub(super) async fn run(
     let part: VerifyPart = parse(&context.subtask.meta)?;
     let ranges: Vec<KeyRange> = std::iter::once(&part.range).chain(&part.more).cloned().collect();
     if meta.is_in_place() {
-        return Ok(value(
+        return Ok(to_value(
             &read_back(engine, context, meta, ranges, part.rows).await?,
         )?);
     }
@@ -109,16 +109,16 @@ pub(super) async fn run(
     state.digests.resize(ids.len(), EntryDigest::default());
     state.progress.rows_expected = part.rows;
     let mut checkpoints = Checkpoints::new(engine, context);
-    while let Some(range) = state.position.rest_of(&ranges) {
+    while let Some(range) = state.position.remaining_range(&ranges) {
         let rows_before = state.progress.rows;
-        let seen = |batch: &KvBatch| {
+        let on_batch = |batch: &KvBatch| {
             if context.cancel.is_cancelled() {
                 return Err(ilmenite_store::Error::Cancelled.into());
             }
             if let Some(values) = &mut values {
                 values.check(batch)?;
             }
-            state.position.pass(batch);
+            state.position.advance_past(batch);
             state.progress.rows += batch.len() as u64;
             state.progress.bytes += batch.bytes() as u64;
             context.progress(state.progress);
@@ -134,7 +134,10 @@ pub(super) async fn run(
             },
             limiter: None,
         };
-        let digests = source.digests(meta, scan, seen).await.map_err(DdlError::from)?;
+        let digests = source
+            .digests(meta, scan, on_batch)
+            .await
+            .map_err(DdlError::from)?;
         for (sum, digest) in state.digests.iter_mut().zip(digests) {
             sum.merge(&digest);
         }
@@ -145,7 +148,7 @@ pub(super) async fn run(
             checkpoints.record(&state).await?;
         }
     }
-    Ok(value(&FinishOutput {
+    Ok(to_value(&FinishOutput {
         of_index: part.index_id.is_some(),
         digests: ids.into_iter().zip(state.digests).collect(),
         met_writers: false,
@@ -162,14 +165,14 @@ async fn read_back(
     ranges: Vec<KeyRange>,
     rows_expected: u64,
 ) -> Result<FinishOutput, TaskError> {
-    let (mut batch, mut clashes, mut digest) = (KvBatch::new(), Vec::new(), EntryDigest::default());
+    let (mut batch, mut conflicts, mut digest) = (KvBatch::new(), Vec::new(), EntryDigest::default());
     for range in ranges {
         let opened = engine.pending_ingests()?.read_back(range, meta.snapshot);
         let opened = context.cancel.run_until_cancelled(opened).await;
         let mut ingested = opened.ok_or_else(cancelled)?.map_err(store_error)?;
-        while clashes.is_empty()
+        while conflicts.is_empty()
             && ingested
-                .next_batch(&mut batch, &mut clashes)
+                .next_batch(&mut batch, &mut conflicts)
                 .await
                 .map_err(store_error)?
         {
@@ -187,15 +190,15 @@ async fn read_back(
             tokio::task::yield_now().await;
         }
     }
-    let met_writers = !clashes.is_empty();
-    let duplicate = |clash: IngestConflict| {
+    let met_writers = !conflicts.is_empty();
+    let duplicate = |conflict: IngestConflict| {
         Some(Duplicate {
-            key: clash.key,
-            first: clash.committed?,
-            second: clash.ingested,
+            key: conflict.key,
+            first: conflict.committed?,
+            second: conflict.ingested,
         })
     };
-    let samples = clashes.into_iter().filter_map(duplicate);
+    let samples = conflicts.into_iter().filter_map(duplicate);
     let duplicates = Duplicates {
         samples: samples.take(MAX_DUPLICATE_SAMPLES).collect(),
         ..Duplicates::default()

@@ -45,7 +45,7 @@ const IS_OVER: &str = "the job has already finished";
 pub fn task_kinds(backfill: &Arc<Backfill>) -> Vec<Arc<dyn TaskKind>> {
     let building = |resolves| BackfillKind {
         engine: backfill.clone(),
-        resolves,
+        resolves_duplicates: resolves,
     };
     vec![
         Arc::new(ValidateKind(backfill.clone())),
@@ -103,7 +103,7 @@ impl Ddl {
         tokio::spawn(worker.clone().run_reaper());
         tokio::spawn(worker.clone().run_sweeper());
         let (backfill, tasks) = (worker.backfill.clone(), worker.tasks.clone());
-        let keeping = async move { backfill.inboxes.keep(&tasks).await };
+        let keeping = async move { backfill.inboxes.run_maintenance(&tasks).await };
         tokio::spawn(worker.stop.clone().run_until_cancelled_owned(keeping));
         let sweeping = worker.preflight.clone().run_sweeper();
         tokio::spawn(worker.stop.clone().run_until_cancelled_owned(sweeping));

@@ -28,7 +28,7 @@ use sample::{RowCountSource, SampledEntries, TableSample};
 use crate::job::{BuildCost, Job, JobStore};
 use crate::throttle::BuildThrottler;
 use ilmenite_backfill::shuffle::{RangeOwner, SampledIndex, ShuffleLayout, ShuffleNode};
-use ilmenite_backfill::sizing::{merge_resources, scan_bytes, shuffle_reader_bytes, sorters};
+use ilmenite_backfill::sizing::{merge_resources, scan_bytes, shuffle_reader_bytes, sorters_per_scan};
 use ilmenite_backfill::{Backfill, MAX_SHARED_RANGES, StorageLocation};
 
 /// The maximum time for which a build waits for its estimate.
@@ -455,7 +455,7 @@ impl Estimator<'_> {
         let through_storage = estimate.through_storage;
         let slot_bytes = self.backfill.slot_budget_bytes();
         let least = RunSorter::min_budget_bytes(&storage) as u64;
-        let (_, sorter_bytes) = sorters(slot_bytes, estimate.indexes.len(), least);
+        let (_, sorter_bytes) = sorters_per_scan(slot_bytes, estimate.indexes.len(), least);
         let stored: u64 = parts.iter().map(|part| part.stored).sum();
         let subtasks: u64 = parts.iter().map(|part| part.subtasks).sum();
         let (mut sorted, mut ranges) = (SortCostEstimate::default(), 0);

@@ -405,10 +405,10 @@ impl ModelChecker {
                 let index = self.table.indexes[0].id;
                 let mut reconciler = Reconciler::new(&self.store, &self.table, index, Timestamp(S)).unwrap();
                 // The read is blocked by the lock of a committing transaction.
-                let Ok(keys) = now(reconciler.contested(&[Bytes::copy_from_slice(key)])) else {
+                let Ok(keys) = now(reconciler.contested_keys(&[Bytes::copy_from_slice(key)])) else {
                     return Ok(None);
                 };
-                match now(reconciler.keys(&keys, Duration::ZERO, Default::default())) {
+                match now(reconciler.reconcile_keys(&keys, Duration::ZERO, Default::default())) {
                     Ok(conflicts) if conflicts.is_empty() => {
                         if let Some(todo) = &mut next.todo {
                             todo.remove(key);

@@ -358,8 +358,8 @@ impl Importer {
                         .collect();
                     batch.iter().for_each(|(key, row)| kept.rows.push(key, row));
                     kept.share = if ends { 1.0 } else { records.share_read() };
-                    kept.are_ahead = stored.is_ahead;
-                    kept.are_numbered = stored.first_auto_id().is_some();
+                    kept.has_unallocated_ids = stored.is_ahead;
+                    kept.needs_auto_ids = stored.first_auto_id().is_some();
                 }
             }
             if ends || (stored.is_trial && (pieces == FIRST_PIECES || !keeps)) {

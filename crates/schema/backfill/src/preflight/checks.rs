@@ -45,7 +45,7 @@ pub(super) struct PartitioningValues {
 impl PartitioningValues {
     pub(super) fn new(table: &TableInfo) -> Result<Self> {
         let partitioner = Partitioner::for_table(table)?;
-        let offsets = partitioner.iter().flat_map(|of| of.columns());
+        let offsets = partitioner.iter().flat_map(|rules| rules.columns());
         let names: Vec<&str> = offsets.map(|at| &*table.columns[*at].name.original).collect();
         Ok(PartitioningValues {
             table: table.clone(),
@@ -88,7 +88,7 @@ impl RowStage for PlacementStage {
                 Err(error) => error,
             };
             let cause = self.values.describe(&row, handle);
-            batch.report(Phase::Scan, Violation::of_expression(at, error, cause)?);
+            batch.report(Phase::Scan, Violation::from_expression_error(at, error, cause)?);
         }
         Ok(())
     }

@@ -52,7 +52,9 @@ pub(super) async fn run(
         &storage,
         RunShape::from_runs(&runs),
     );
-    let _memory = engine.take_memory(memory.total_bytes() as u64, context).await?;
+    let _memory = engine
+        .acquire_memory(memory.total_bytes() as u64, context)
+        .await?;
     let options = MergeOptions {
         budget_bytes: memory.read_bytes,
         batch_bytes: memory.batch_bytes,

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::batch::{RowStage, StagedBatch};
 use super::checks::ReferenceViolation;
 use super::findings::Phase;
-use crate::conflict::duplicate_in_partitions;
+use crate::conflict::repartition_duplicate_error;
 use crate::validate::Violation;
 
 /// A constraint on the rows that have the same key.
@@ -66,7 +66,7 @@ impl Reference {
     }
 }
 
-fn index_of(table: &TableInfo, id: IndexId) -> Result<&IndexInfo> {
+fn find_index(table: &TableInfo, id: IndexId) -> Result<&IndexInfo> {
     table
         .index_by_id(id)
         .ok_or_else(|| DdlError::bug(format!("index {id} is missing from the table")))
@@ -77,7 +77,7 @@ impl KeyRule {
     pub(super) fn violation(&self, key: &[u8], value: &Bytes) -> Result<Violation> {
         let (rule, values) = match self {
             KeyRule::Index(table, id) | KeyRule::Merged(table, Some(id)) => {
-                let index = index_of(table, *id)?;
+                let index = find_index(table, *id)?;
                 let values = IndexCodec::new(table, index)?.values(key, value, None)?;
                 (
                     index.name.original.clone(),
@@ -103,7 +103,7 @@ impl KeyRule {
                 entry: values.clone(),
                 key: format!("{}.{rule}", table.name),
             },
-            KeyRule::Merged(..) => duplicate_in_partitions(),
+            KeyRule::Merged(..) => repartition_duplicate_error(),
             KeyRule::Reference(reference) => reference.violation.error.clone(),
         };
         Ok(Violation {
@@ -155,7 +155,7 @@ impl KeyStage {
         };
         match rule {
             KeyRule::Index(table, id) | KeyRule::Merged(table, Some(id)) => {
-                let index = index_of(table, *id)?;
+                let index = find_index(table, *id)?;
                 stage.index_name = Some(index.name.original.clone());
                 stage.extender = RowExtender::for_indexes_of_complete_rows(table, &[*id])?;
                 stage.encoder = Some(IndexCodec::new(table, index)?.encoder()?);
@@ -211,7 +211,7 @@ impl RowStage for KeyStage {
             ilmenite_base::background::yield_periodically(at);
             if let Err(error) = self.encode(batch, at, &mut entries) {
                 let cause = self.index_name.clone().map(|name| (name, String::new()));
-                batch.report(Phase::Scan, Violation::of_expression(at, error, cause)?);
+                batch.report(Phase::Scan, Violation::from_expression_error(at, error, cause)?);
             }
         }
         batch.sort_entries = entries;

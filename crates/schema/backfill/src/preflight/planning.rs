@@ -49,7 +49,7 @@ pub(super) fn plan(history: &mut RowHistory, change: &PlannedChange<'_>) -> Resu
         (DdlStatement::AlterPartitions { .. }, Some(table)) => planner.repartition(table),
         (DdlStatement::AlterTable { table: name, .. }, Some(table)) => planner.alter(name, table)?,
         // A job without a scan can still change the meaning of the rows' handles.
-        (DdlStatement::AlterTable { table: name, .. }, None) => match named(change.before, name) {
+        (DdlStatement::AlterTable { table: name, .. }, None) => match find_table(change.before, name) {
             Ok(table) if table.has_rows() => planner.alter(name, &table.clone().settled())?,
             _ => Vec::new(),
         },
@@ -65,7 +65,7 @@ pub(super) fn plan(history: &mut RowHistory, change: &PlannedChange<'_>) -> Resu
     Ok(planner.plan)
 }
 
-fn named<'v>(view: &'v SchemaView, name: &TableName) -> Result<&'v TableInfo> {
+fn find_table<'v>(view: &'v SchemaView, name: &TableName) -> Result<&'v TableInfo> {
     let table = view
         .table(&name.schema.lower, &name.table.lower)
         .map(|table| &**table);
@@ -114,7 +114,7 @@ impl Planner<'_> {
             ..
         } = *self.change;
         let new_name = subjobs.iter().rev().find_map(|subjob| subjob.action.new_name());
-        let finished = named(after, new_name.unwrap_or(name))?;
+        let finished = find_table(after, new_name.unwrap_or(name))?;
         self.read_table(table.id);
         let is_numbered = self.number_rows(table, finished);
         if !value_checks(table)?.is_empty() {
@@ -281,16 +281,17 @@ impl Planner<'_> {
         validates: bool,
     ) -> Result<Vec<TableId>> {
         let PlannedChange { before, after, .. } = *self.change;
-        let sides = |view| {
-            let (table, other) = (named(view, name)?, named(view, with)?);
+        let exchange_sides = |view| {
+            let (table, other) = (find_table(view, name)?, find_table(view, with)?);
             let id = table
                 .partition
                 .as_ref()
-                .and_then(|of| Some(of.definitions[of.find(&partition.original)?].id));
+                .and_then(|info| Some(info.definitions[info.find(&partition.original)?].id));
             let id = id.ok_or_else(|| ilmenite_error::Error::unknown_partition(partition, &table.name))?;
             Ok::<_, DdlError>(((table, id), (other, other.id)))
         };
-        let ((old_partition, old_other), (new_partition, new_other)) = (sides(before)?, sides(after)?);
+        let ((old_partition, old_other), (new_partition, new_other)) =
+            (exchange_sides(before)?, exchange_sides(after)?);
         self.history.register(before, old_partition.0.id);
         self.read_table(old_other.1);
         // Tables with the same layout only swap their ids.

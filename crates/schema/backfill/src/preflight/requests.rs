@@ -25,14 +25,14 @@ use tokio_util::sync::CancellationToken;
 use super::meta::PreflightMeta;
 use super::report::PreflightTotals;
 use super::task::{KIND, STEPS};
-use crate::meta::{parse, value};
-use crate::range_merge::observed;
+use crate::meta::{parse, to_value};
+use crate::range_merge::with_retry_reporting;
 use crate::{Backfill, StorageLocation};
 
 const PREFIX: &[u8] = b"i/preflight/";
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
 /// How long after its end a task is retained while its sort files cannot be deleted.
-const DELETION_PATIENCE_MS: u64 = 600_000;
+const DELETION_TIMEOUT_MS: u64 = 600_000;
 
 #[derive(Clone, Serialize, Deserialize)]
 struct Request {
@@ -73,7 +73,7 @@ pub(super) async fn sort_storage(
 ) -> Result<ObjectStorage, TaskError> {
     let request = rows::read::<Request>(engine.store(), request_key(context.task.id)).await;
     let request = request.map_err(DdlError::from)?.ok_or_else(abandoned)?;
-    Ok(observed(request.value.storage(engine)?, context))
+    Ok(with_retry_reporting(request.value.storage(engine)?, context))
 }
 
 /// One node's requests for row validations.
@@ -128,7 +128,7 @@ impl PreflightRequests {
         let spec = TaskSpec {
             key: request.task_key.clone(),
             kind: KIND.to_owned(),
-            meta: value(meta)?,
+            meta: to_value(meta)?,
             concurrency: settings.concurrency,
             service_scope: settings.service_scope.clone(),
             pinned_node: is_local.then(|| request.local_id.clone()),
@@ -257,7 +257,7 @@ impl PreflightRequests {
                 .await
         };
         if let Err(error) = deleted.await {
-            let deadline_ms = task.end_time_ms.unwrap_or_default() + DELETION_PATIENCE_MS;
+            let deadline_ms = task.end_time_ms.unwrap_or_default() + DELETION_TIMEOUT_MS;
             if error.class() == ErrorClass::Transient
                 && self.store().timestamp().await?.millis() < deadline_ms
             {

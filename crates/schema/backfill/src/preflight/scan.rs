@@ -15,7 +15,7 @@ use super::requests::sort_storage;
 use super::task::PreflightOutput;
 use crate::Backfill;
 use crate::meta::{cancelled, parse, sort_error, store_error};
-use crate::sizing::{SCAN_BYTES, sorters};
+use crate::sizing::{SCAN_BYTES, sorters_per_scan};
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct ScanMeta {
@@ -30,13 +30,13 @@ pub(super) async fn run(
     meta: &PreflightMeta,
 ) -> Result<PreflightOutput, TaskError> {
     if meta.key_rules.is_empty() {
-        let _memory = engine.take_memory(SCAN_BYTES, context).await?;
+        let _memory = engine.acquire_memory(SCAN_BYTES, context).await?;
         return scan(engine, context, meta, None).await;
     }
     let (storage, prefix) = (sort_storage(engine, context).await?, engine.run_prefix(context));
-    let least_bytes = RunSorter::min_budget_bytes(&storage) as u64;
-    let (_, sort_bytes) = sorters(engine.slot_budget_bytes(), 1, least_bytes);
-    let _memory = engine.take_memory(SCAN_BYTES + sort_bytes, context).await?;
+    let min_bytes = RunSorter::min_budget_bytes(&storage) as u64;
+    let (_, sort_bytes) = sorters_per_scan(engine.slot_budget_bytes(), 1, min_bytes);
+    let _memory = engine.acquire_memory(SCAN_BYTES + sort_bytes, context).await?;
     let options = SorterOptions {
         budget_bytes: sort_bytes as usize,
         prefix: prefix.clone(),

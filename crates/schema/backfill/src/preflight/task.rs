@@ -18,9 +18,9 @@ use super::findings::Findings;
 use super::meta::PreflightMeta;
 use super::scan::{self, ScanMeta};
 use crate::Backfill;
-use crate::inputs::output_of;
-use crate::meta::{SubtaskRange, value};
-use crate::plan::{PlanPage, cursor_of};
+use crate::inputs::parse_output;
+use crate::meta::{SubtaskRange, to_value};
+use crate::plan::{PlanPage, parse_cursor};
 use crate::scan_plan::{ScanCursor, ScanPlanner, ScanTarget};
 use crate::sizing::scan_bytes;
 
@@ -42,7 +42,7 @@ pub struct PreflightKind(pub Arc<Backfill>);
 impl PreflightKind {
     async fn plan_scan(&self, input: &GatherInput<'_>) -> Result<PlanPage, TaskError> {
         let meta = input.task.meta.parsed::<PreflightMeta>()?;
-        let (at, cursor) = cursor_of::<(usize, Option<ScanCursor>)>(input)?.unwrap_or_default();
+        let (at, cursor) = parse_cursor::<(usize, Option<ScanCursor>)>(input)?.unwrap_or_default();
         let pipeline = meta.pipeline(at)?;
         let (parts, cursor): (Vec<Vec<KeyRange>>, _) = if pipeline.is_sequential() {
             let ranges = pipeline.sources.iter().map(|id| record_range(*id));
@@ -55,7 +55,7 @@ impl PreflightKind {
                 store: self.0.store(),
                 targets: pipeline.sources.iter().copied().map(ScanTarget::Rows).collect(),
                 ts: meta.snapshot,
-                trims: true,
+                trims_to_occupied_range: true,
                 rows: 0,
                 slots: input.slots,
             };
@@ -79,7 +79,7 @@ impl PreflightKind {
         );
         let subtasks = parts
             .into_iter()
-            .map(|ranges| value(&ScanMeta { pipeline: at, ranges }));
+            .map(|ranges| to_value(&ScanMeta { pipeline: at, ranges }));
         PlanPage::new(subtasks.collect::<Result<_>>()?, reason, next)
     }
 
@@ -87,7 +87,10 @@ impl PreflightKind {
         let mut survey = RunSurvey::new(KeyRange::default(), input.task.planned(SCAN_STEP) as usize);
         let mut scans = input.subtasks.stream(SCAN_STEP);
         while let Some(scan) = scans.try_next().await? {
-            survey.add(scan.ordinal, output_of::<PreflightOutput>(&scan)?.runs.summary());
+            survey.add(
+                scan.ordinal,
+                parse_output::<PreflightOutput>(&scan)?.runs.summary(),
+            );
         }
         let (bytes, mut subtasks) = (survey.layout().bytes, Vec::new());
         let range_bytes = self
@@ -101,7 +104,7 @@ impl PreflightKind {
                     step: SCAN_STEP,
                     ordinals: found.inputs,
                 };
-                subtasks.push(value(&CompareMeta { range, inputs })?);
+                subtasks.push(to_value(&CompareMeta { range, inputs })?);
             }
         }
         Ok(PlanPage::last(
@@ -131,7 +134,7 @@ impl TaskKind for PreflightKind {
             SCAN_STEP => self.plan_scan(input).await?,
             _ => self.plan_compare(input).await?,
         };
-        Ok(value(&page)?)
+        Ok(to_value(&page)?)
     }
 
     fn plan(&self, input: &PlanInput<'_>) -> Result<Plan, TaskError> {
@@ -144,7 +147,7 @@ impl TaskKind for PreflightKind {
             SCAN_STEP => scan::run(&self.0, &context, &meta).await?,
             _ => compare::run(&self.0, &context, &meta).await?,
         };
-        Ok(value(&output)?)
+        Ok(to_value(&output)?)
     }
 
     /// Does nothing, because the sort files may be on the disk of another node. `requests` deletes them.

@@ -198,7 +198,7 @@ impl RowStage for TransformStage {
                 Transformer::Repartition(state) => (Phase::Scan, state.1.describe(&row, handle)),
                 Transformer::Rekey(_) | Transformer::Convert(_) => (Phase::Scan, None),
             };
-            batch.report(phase, Violation::of_expression(at, error, cause)?);
+            batch.report(phase, Violation::from_expression_error(at, error, cause)?);
             Ok(())
         })
     }

@@ -24,12 +24,12 @@ impl ReadPass<'_> {
         budget_bytes: usize,
         state: &mut ReadState,
     ) -> Result<(), TaskError> {
-        let (of, output, progress) = (self.of, &mut state.output, &mut state.progress);
-        match &of.part.source {
+        let (shared, output, progress) = (self.shared, &mut state.output, &mut state.progress);
+        match &shared.part.source {
             BackfillRowSource::Table => {
-                self.expect(u64::MAX).await?;
-                if let Some(copying) = &mut self.copying {
-                    copying.rows_stay = import.state.in_place;
+                self.begin_ordered_ingest(u64::MAX).await?;
+                if let Some(row_copy) = &mut self.row_copy {
+                    row_copy.rows_already_stored = import.state.in_place;
                 }
                 self.read(None, state).await?;
             }
@@ -37,29 +37,30 @@ impl ReadPass<'_> {
                 output.diagnostics = self.read_files(import, parts, progress).await?;
                 output.rows = progress.rows;
             }
-            BackfillRowSource::AsRead(as_read) => {
-                self.expect(as_read.bytes).await?;
-                let remaining = SurvivingRowReader::open(
-                    of.engine,
-                    &of.storage,
-                    of.context,
-                    of.meta,
-                    as_read,
+            BackfillRowSource::AsRead(saved_rows) => {
+                self.begin_ordered_ingest(saved_rows.bytes).await?;
+                let survivors = SurvivingRowReader::open(
+                    shared.engine,
+                    &shared.storage,
+                    shared.context,
+                    shared.meta,
+                    saved_rows,
                     budget_bytes,
                 );
-                let mut remaining = remaining.await?;
+                let mut survivors = survivors.await?;
                 let mut rows = KvBatch::new();
-                while remaining.next_batch(&mut rows).await? {
+                while survivors.next_batch(&mut rows).await? {
                     self.sort(&rows).await?;
-                    for (key, row) in remaining.captured.iter() {
+                    for (key, row) in survivors.captured.iter() {
                         self.sorters[0].add(key, row).await.map_err(sort_error)?;
                     }
-                    output.rows += u64::from(as_read.is_new) * rows.len() as u64;
+                    output.rows += u64::from(saved_rows.is_new) * rows.len() as u64;
                     progress.rows += rows.len() as u64;
                     progress.bytes += rows.bytes() as u64;
-                    self.of.report(*progress);
+                    self.shared.report(*progress);
                 }
-                (output.diagnostics, output.conflicting) = (as_read.diagnostics.clone(), remaining.left_out);
+                (output.diagnostics, output.conflicting) =
+                    (saved_rows.diagnostics.clone(), survivors.skipped_rows);
             }
         }
         Ok(())
@@ -67,10 +68,11 @@ impl ReadPass<'_> {
 
     /// Starts ingesting presorted rows without a sort, if that is allowed and worthwhile for an input of
     /// approximately `bytes` bytes.
-    async fn expect(&mut self, bytes: u64) -> Result<(), TaskError> {
-        if let Some(copying) = &mut self.copying {
-            copying.in_order =
-                OrderedIngest::begin(self.of.engine, self.of.context, self.of.meta, bytes).await?;
+    async fn begin_ordered_ingest(&mut self, bytes: u64) -> Result<(), TaskError> {
+        if let Some(row_copy) = &mut self.row_copy {
+            row_copy.ordered_ingest =
+                OrderedIngest::begin(self.shared.engine, self.shared.context, self.shared.meta, bytes)
+                    .await?;
         }
         Ok(())
     }
@@ -86,7 +88,7 @@ impl ReadPass<'_> {
             context,
             meta,
             ..
-        } = *self.of;
+        } = *self.shared;
         let find = |(file, part): &(usize, usize)| {
             let file = import.files.get(*file)?;
             Some((file, file.parts().nth(*part)?))
@@ -95,27 +97,27 @@ impl ReadPass<'_> {
         let parts = parts.ok_or_else(|| {
             DdlError::bug("the subtask refers to a file or file part that is not in the import")
         })?;
-        let all_bytes = parts.iter().map(|(_, part)| part.end - part.start).sum();
-        self.expect(all_bytes).await?;
+        let total_bytes = parts.iter().map(|(_, part)| part.end - part.start).sum();
+        self.begin_ordered_ingest(total_bytes).await?;
         let source = engine.row_source()?;
         // Imported rows come from no range of the table, so the validator gets an empty range at the start of
         // the table's rows. It then counts no preceding rows when it numbers a row for an error message.
         let start = Bytes::from(record_range(meta.table.id).0);
-        let mut look = RangeValidator::new(engine, context, meta)?;
-        if let Some(look) = &mut look {
-            look.enter(KeyRange::new(start.clone(), start)).await?;
+        let mut validator = RangeValidator::new(engine, context, meta)?;
+        if let Some(validator) = &mut validator {
+            validator.begin_range(KeyRange::new(start.clone(), start)).await?;
         }
-        let mut importing = ImportRowSorter {
-            look,
+        let mut sink = ImportRowSorter {
+            validator,
             pass: self,
             progress,
-            all_bytes,
+            total_bytes,
             bytes: 0..0,
             failure: None,
         };
         let mut diagnostics = ImportDiagnostics::default();
         for (file, range) in parts {
-            importing.bytes = importing.bytes.end..importing.bytes.end + (range.end - range.start);
+            sink.bytes = sink.bytes.end..sink.bytes.end + (range.end - range.start);
             let uri = engine.source_uri(meta.job_id).await?;
             let part = ImportPart {
                 import,
@@ -124,11 +126,11 @@ impl ReadPass<'_> {
                 range,
                 cancel: &context.cancel,
             };
-            let made = source.read(part, &mut importing).await;
-            if let Some(failure) = importing.failure {
+            let part_diagnostics = source.read(part, &mut sink).await;
+            if let Some(failure) = sink.failure {
                 return Err(failure);
             }
-            diagnostics.add(&made?);
+            diagnostics.add(&part_diagnostics?);
         }
         Ok(diagnostics)
     }
@@ -137,10 +139,10 @@ impl ReadPass<'_> {
 /// A sink that validates and sorts rows as they are parsed from import files.
 struct ImportRowSorter<'p, 'a> {
     pass: &'p mut ReadPass<'a>,
-    look: Option<RangeValidator<'a>>,
+    validator: Option<RangeValidator<'a>>,
     progress: &'p mut Progress,
     /// The total size of the subtask's file parts, and the byte range of the current part within that total.
-    all_bytes: u64,
+    total_bytes: u64,
     bytes: std::ops::Range<u64>,
     /// The original error that rejected the last batch. It is saved here because `take` can only return a
     /// `DdlError`.
@@ -151,11 +153,11 @@ struct ImportRowSorter<'p, 'a> {
 impl ImportRowSink for ImportRowSorter<'_, '_> {
     async fn take(&mut self, rows: &mut KvBatch, share: f64) -> ilmenite_alter::Result<()> {
         let sorted = async {
-            if self.pass.of.context.cancel.is_cancelled() {
+            if self.pass.shared.context.cancel.is_cancelled() {
                 return Err(cancelled());
             }
-            if let Some(look) = &mut self.look {
-                look.at(rows).await?;
+            if let Some(validator) = &mut self.validator {
+                validator.validate_batch(rows).await?;
             }
             self.pass.sort(rows).await
         };
@@ -164,8 +166,8 @@ impl ImportRowSink for ImportRowSorter<'_, '_> {
         progress.rows += rows.len() as u64;
         progress.bytes = self.bytes.start + ((self.bytes.end - self.bytes.start) as f64 * share) as u64;
         progress.rows_expected =
-            (progress.rows as f64 * self.all_bytes as f64 / progress.bytes.max(1) as f64) as u64;
-        self.pass.of.report(*progress);
+            (progress.rows as f64 * self.total_bytes as f64 / progress.bytes.max(1) as f64) as u64;
+        self.pass.shared.report(*progress);
         sorted.map_err(|failure| {
             self.failure = Some(failure);
             DdlError::JobCancelled

@@ -10,7 +10,7 @@ use ilmenite_store::KvBatch;
 use ilmenite_table::{RepartitionCopier, handle_text};
 use ilmenite_task::TaskError;
 
-use crate::conflict_resolution::{place, row_key};
+use crate::conflict_resolution::{input_row_position, row_key};
 use crate::meta::sort_error;
 use crate::ordered_ingest::OrderedIngest;
 
@@ -18,14 +18,14 @@ pub(super) struct RowCopyState<'a> {
     copier: RepartitionCopier,
     /// The table whose rows are read.
     table: &'a TableInfo,
-    pub in_order: Option<OrderedIngest<'a>>,
+    pub ordered_ingest: Option<OrderedIngest<'a>>,
     /// Whether the rows already exist in the destination table, so that only their unique keys are needed,
     /// for conflict detection.
-    pub rows_stay: bool,
+    pub rows_already_stored: bool,
     /// The subtask's ordinal and the number of rows processed so far. Together they give a row's position in
     /// the input.
     ordinal: u32,
-    taken: u64,
+    rows_processed: u64,
     /// A buffer for the key-value pairs generated from one row.
     pairs: KvBatch,
     /// A buffer for one batch of rows, encoded for the destination table.
@@ -38,10 +38,10 @@ impl<'a> RowCopyState<'a> {
         RowCopyState {
             copier,
             table,
-            in_order: None,
-            rows_stay: false,
+            ordered_ingest: None,
+            rows_already_stored: false,
             ordinal,
-            taken: 0,
+            rows_processed: 0,
             pairs: KvBatch::new(),
             rows: KvBatch::new(),
             key: Vec::new(),
@@ -50,16 +50,20 @@ impl<'a> RowCopyState<'a> {
 
     /// Processes a batch of rows, keyed by record key. `sorters` is either a single sorter for all pairs or,
     /// during conflict resolution, one sorter for unique keys and one for rows in input order.
-    pub(super) async fn take(&mut self, rows: &KvBatch, sorters: &mut [RunSorter]) -> Result<(), TaskError> {
+    pub(super) async fn add_batch(
+        &mut self,
+        rows: &KvBatch,
+        sorters: &mut [RunSorter],
+    ) -> Result<(), TaskError> {
         match sorters {
             [sorter] => self.copy(rows, sorter).await,
-            [keys, as_read] => self.keep(rows, keys, as_read).await,
+            [keys, saved_rows] => self.save_for_conflict_search(rows, keys, saved_rows).await,
             _ => Err(DdlError::bug("a scan that copies rows has an unexpected number of sorters").into()),
         }
     }
 
     /// Generates the destination key-value pairs of one row into `pairs`.
-    fn make(&mut self, key: &[u8], row: &[u8]) -> Result<(), TaskError> {
+    fn encode_row(&mut self, key: &[u8], row: &[u8]) -> Result<(), TaskError> {
         let (from, handle) = (
             decode_table_id(key).unwrap_or_default(),
             decode_record_handle(key).map_err(DdlError::from)?,
@@ -90,16 +94,16 @@ impl<'a> RowCopyState<'a> {
         self.rows.clear();
         for (index, (key, row)) in rows.iter().enumerate() {
             background::yield_periodically(index);
-            self.make(key, row)?;
+            self.encode_row(key, row)?;
             for (at, (key, value)) in self.pairs.iter().enumerate() {
-                match at == 0 && self.in_order.is_some() {
+                match at == 0 && self.ordered_ingest.is_some() {
                     true => self.rows.push(key, value),
                     false => sorter.add(key, value).await.map_err(sort_error)?,
                 }
             }
         }
-        if let Some(in_order) = &mut self.in_order
-            && !in_order.take(&self.rows).await?
+        if let Some(ordered_ingest) = &mut self.ordered_ingest
+            && !ordered_ingest.try_ingest(&self.rows).await?
         {
             for (key, row) in self.rows.iter() {
                 sorter.add(key, row).await.map_err(sort_error)?;
@@ -108,23 +112,23 @@ impl<'a> RowCopyState<'a> {
         Ok(())
     }
 
-    async fn keep(
+    async fn save_for_conflict_search(
         &mut self,
         rows: &KvBatch,
         keys: &mut RunSorter,
-        as_read: &mut RunSorter,
+        saved_rows: &mut RunSorter,
     ) -> Result<(), TaskError> {
         for (index, (key, row)) in rows.iter().enumerate() {
             background::yield_periodically(index);
-            self.make(key, row)?;
-            let place = place(self.ordinal, self.taken);
-            self.taken += 1;
+            self.encode_row(key, row)?;
+            let position = input_row_position(self.ordinal, self.rows_processed);
+            self.rows_processed += 1;
             for (key, _) in self.pairs.iter() {
-                keys.add(key, &place).await.map_err(sort_error)?;
+                keys.add(key, &position).await.map_err(sort_error)?;
             }
-            if !self.rows_stay {
-                row_key(&place, key, &mut self.key);
-                as_read.add(&self.key, row).await.map_err(sort_error)?;
+            if !self.rows_already_stored {
+                row_key(&position, key, &mut self.key);
+                saved_rows.add(&self.key, row).await.map_err(sort_error)?;
             }
         }
         Ok(())

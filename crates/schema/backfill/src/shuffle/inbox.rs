@@ -38,15 +38,15 @@ pub(super) struct ShuffleBatchLabel {
 }
 
 impl ShuffleBatchLabel {
-    pub(super) fn put_on(&self, parcel: ShuffleBatch) -> Result<Vec<u8>, String> {
+    pub(super) fn encode_message(&self, batch: ShuffleBatch) -> Result<Vec<u8>, String> {
         let label = serde_json::to_vec(self).map_err(|error| error.to_string())?;
-        let mut message = parcel.into_bytes();
+        let mut message = batch.into_bytes();
         message.extend_from_slice(&label);
         message.extend_from_slice(&(label.len() as u32).to_le_bytes());
         Ok(message)
     }
 
-    fn take_off(mut message: Vec<u8>) -> Option<(ShuffleBatchLabel, ShuffleBatch)> {
+    fn decode_message(mut message: Vec<u8>) -> Option<(ShuffleBatchLabel, ShuffleBatch)> {
         let (rest, length) = message.split_last_chunk()?;
         let at = rest.len().checked_sub(u32::from_le_bytes(*length) as usize)?;
         let label = serde_json::from_slice(&rest[at..]).ok()?;
@@ -59,7 +59,7 @@ impl ShuffleBatchLabel {
 #[derive(Default)]
 struct SenderBatches {
     attempt: u32,
-    parcels: Vec<(ShuffleBatch, MemoryGrant)>,
+    batches: Vec<(ShuffleBatch, MemoryGrant)>,
 }
 
 /// The sorted entries of a range, with the memory reserved for them.
@@ -70,7 +70,7 @@ pub(super) struct SortedShuffleRange {
 }
 
 pub(super) enum InboxContents {
-    Parcels(Vec<(ShuffleBatch, MemoryGrant)>),
+    Batches(Vec<(ShuffleBatch, MemoryGrant)>),
     Sorted(Box<SortedShuffleRange>),
 }
 
@@ -87,8 +87,8 @@ impl Inbox {
     fn held_bytes(&self) -> u64 {
         match self {
             Inbox::Open(senders) => {
-                let parcels = senders.values().flat_map(|sent| &sent.parcels);
-                parcels.map(|(_, memory)| memory.bytes()).sum()
+                let batches = senders.values().flat_map(|sent| &sent.batches);
+                batches.map(|(_, memory)| memory.bytes()).sum()
             }
             Inbox::Sorted(sorted) => sorted.memory.iter().map(MemoryGrant::bytes).sum(),
             Inbox::Closed => 0,
@@ -98,40 +98,41 @@ impl Inbox {
 
 pub struct Inboxes {
     memory: MemoryBudget,
-    all: Mutex<BTreeMap<(TaskId, usize), Inbox>>,
-    filled: Notify,
+    by_range: Mutex<BTreeMap<(TaskId, usize), Inbox>>,
+    changed: Notify,
 }
 
 impl Inboxes {
     pub(crate) fn new(memory: MemoryBudget) -> Self {
         Inboxes {
             memory,
-            all: Mutex::default(),
-            filled: Notify::new(),
+            by_range: Mutex::default(),
+            changed: Notify::new(),
         }
     }
 
     pub fn held_bytes(&self) -> u64 {
-        self.all.lock().values().map(Inbox::held_bytes).sum()
+        self.by_range.lock().values().map(Inbox::held_bytes).sum()
     }
 
     /// Buffers a message from another node. `node_id` is this node's id. An error gives the reason why the
     /// message was rejected.
     pub fn receive(&self, node_id: &str, message: Vec<u8>) -> Result<(), String> {
-        let (label, parcel) = ShuffleBatchLabel::take_off(message).ok_or("the shuffle message is corrupt")?;
+        let (label, batch) =
+            ShuffleBatchLabel::decode_message(message).ok_or("the shuffle message is corrupt")?;
         if label.node_id != node_id {
             return Err(
                 "the index entries were sent to an address that now belongs to a different node".into(),
             );
         }
-        self.add(&label, parcel)
+        self.add(&label, batch)
     }
 
-    pub(super) fn add(&self, label: &ShuffleBatchLabel, mut parcel: ShuffleBatch) -> Result<(), String> {
-        let memory = self.memory.try_acquire(parcel.shrink() as u64);
-        self.filled.notify_one();
-        let mut all = self.all.lock();
-        let inbox = all.entry((label.task_id, label.range));
+    pub(super) fn add(&self, label: &ShuffleBatchLabel, mut batch: ShuffleBatch) -> Result<(), String> {
+        let memory = self.memory.try_acquire(batch.shrink() as u64);
+        self.changed.notify_one();
+        let mut inboxes = self.by_range.lock();
+        let inbox = inboxes.entry((label.task_id, label.range));
         let inbox = inbox.or_insert(Inbox::Open(BTreeMap::new()));
         let Inbox::Open(senders) = inbox else {
             return Err(
@@ -148,27 +149,27 @@ impl Inboxes {
         if label.attempt > sent.attempt {
             // A new attempt continues from its checkpoint, if it has one.
             sent.attempt = label.attempt;
-            sent.parcels.truncate(label.number);
+            sent.batches.truncate(label.number);
         }
         // Accept a sender's batches only in sequence, so that no entry is buffered twice. Comparing the
         // number of entries buffered with the number sent then shows whether the range is complete.
-        if (label.attempt, label.number) != (sent.attempt, sent.parcels.len()) {
+        if (label.attempt, label.number) != (sent.attempt, sent.batches.len()) {
             return Err("the shuffle batch is out of sequence or comes from an earlier attempt".into());
         }
-        sent.parcels.push((parcel, memory));
+        sent.batches.push((batch, memory));
         Ok(())
     }
 
     /// Removes and returns the entries buffered for a shuffle range, and rejects further batches for it.
     /// Returns `None` if the number of buffered entries is not exactly `entries`.
     pub(super) fn take(&self, task_id: TaskId, range: usize, entries: u64) -> Option<InboxContents> {
-        let inbox = self.all.lock().insert((task_id, range), Inbox::Closed);
-        self.filled.notify_one();
+        let inbox = self.by_range.lock().insert((task_id, range), Inbox::Closed);
+        self.changed.notify_one();
         match inbox? {
             Inbox::Open(senders) => {
-                let parcels: Vec<_> = senders.into_values().flat_map(|sent| sent.parcels).collect();
-                let arrived: usize = parcels.iter().map(|(parcel, _)| parcel.entries()).sum();
-                (arrived as u64 == entries).then_some(InboxContents::Parcels(parcels))
+                let batches: Vec<_> = senders.into_values().flat_map(|sent| sent.batches).collect();
+                let arrived: usize = batches.iter().map(|(batch, _)| batch.entries()).sum();
+                (arrived as u64 == entries).then_some(InboxContents::Batches(batches))
             }
             Inbox::Sorted(sorted) => Some(InboxContents::Sorted(sorted)),
             Inbox::Closed => None,
@@ -177,49 +178,54 @@ impl Inboxes {
 
     /// Returns sorted entries to their inbox so that the next ingest attempt can use them.
     pub(super) fn put_back(&self, task_id: TaskId, range: usize, sorted: Box<SortedShuffleRange>) {
-        self.all.lock().insert((task_id, range), Inbox::Sorted(sorted));
-        self.filled.notify_one();
+        self.by_range
+            .lock()
+            .insert((task_id, range), Inbox::Sorted(sorted));
+        self.changed.notify_one();
     }
 
     /// Runs the maintenance loop, which drops the buffered shuffle entries of tasks that no longer need them
     /// and frees memory for waiting subtasks. Never returns.
-    pub async fn keep(&self, tasks: &Tasks) {
+    pub async fn run_maintenance(&self, tasks: &Tasks) {
         loop {
-            if self.all.lock().is_empty() {
-                self.filled.notified().await;
+            if self.by_range.lock().is_empty() {
+                self.changed.notified().await;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
             // Collect the ids of the tasks that have buffered entries before listing the tasks in the store.
             // Each of these tasks existed before the listing, so if it is missing from the list, it has been
             // deleted.
-            let known: Vec<TaskId> = self.all.lock().keys().map(|(id, _)| *id).collect();
+            let known: Vec<TaskId> = self.by_range.lock().keys().map(|(id, _)| *id).collect();
             let listed = tokio::time::timeout(POLL_INTERVAL, tasks.list()).await;
             let listed = listed.ok().and_then(Result::ok);
             if let Some(listed) = &listed {
                 let needs = |task: &Task| !task.state.is_final() && task.step <= Some(INGEST_STEP);
                 let is_needed = |id| listed.iter().any(|task| task.id == id && needs(task));
-                let mut all = self.all.lock();
-                all.retain(|(id, _), _| !known.contains(id) || is_needed(*id));
+                let mut inboxes = self.by_range.lock();
+                inboxes.retain(|(id, _), _| !known.contains(id) || is_needed(*id));
             }
             let paused = listed
                 .iter()
                 .flatten()
                 .filter(|task| task.state == TaskState::Paused);
-            self.give_way(&paused.map(|task| task.id).collect::<Vec<_>>());
+            self.evict_under_pressure(&paused.map(|task| task.id).collect::<Vec<_>>());
         }
     }
 
     /// Discards buffered shuffle entries while a subtask is waiting for memory. The entries of paused tasks
     /// are discarded immediately. Other entries are discarded only if the buffers hold all of the reserved
     /// memory, because then no running subtask will release any.
-    fn give_way(&self, paused: &[TaskId]) {
-        let mut all = self.all.lock();
+    fn evict_under_pressure(&self, paused: &[TaskId]) {
+        let mut inboxes = self.by_range.lock();
         loop {
             let budget = self.memory.status();
-            let is_stuck = budget.held_bytes <= all.values().map(Inbox::held_bytes).sum();
-            let mut holding = all.iter_mut().rev().filter(|(_, inbox)| inbox.held_bytes() > 0);
-            let goes = holding.find(|((id, _), _)| is_stuck || paused.contains(id));
-            let Some(((task, range), inbox)) = goes.filter(|_| budget.waiting > 0) else {
+            let is_stuck = budget.held_bytes <= inboxes.values().map(Inbox::held_bytes).sum();
+            let mut holding = inboxes
+                .iter_mut()
+                .rev()
+                .filter(|(_, inbox)| inbox.held_bytes() > 0);
+            let victim = holding.find(|((id, _), _)| is_stuck || paused.contains(id));
+            let Some(((task, range), inbox)) = victim.filter(|_| budget.waiting > 0) else {
                 return;
             };
             tracing::warn!(
@@ -252,7 +258,7 @@ mod tests {
             attempt,
             number,
         };
-        label.put_on(parcel).unwrap()
+        label.encode_message(parcel).unwrap()
     }
 
     #[test]
@@ -291,12 +297,12 @@ mod tests {
                 inboxes.receive("here", message(range, 1, 0)).unwrap();
             }
             let _others = inboxes.memory.try_acquire(others_bytes);
-            inboxes.give_way(&[paused]);
+            inboxes.evict_under_pressure(&[paused]);
             assert_eq!(inboxes.memory.status().held_bytes, 303 + others_bytes);
             let cancel = CancellationToken::new();
             let mut waiting = Box::pin(inboxes.memory.acquire(150, &cancel));
             assert!((&mut waiting).now_or_never().is_none());
-            inboxes.give_way(&[paused]);
+            inboxes.evict_under_pressure(&[paused]);
             let whole = (0..3).filter(|range| inboxes.take(1, *range, 1).is_some());
             assert_eq!(whole.count(), left);
         }

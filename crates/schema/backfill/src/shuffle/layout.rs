@@ -15,9 +15,9 @@ const MAX_RANGE_BYTES: u64 = 512 << 20;
 /// The maximum number of key ranges in a shuffle. It is limited because each read-index subtask buffers one
 /// batch per range and stores one entry count per range in its output.
 const MAX_RANGES: usize = 1024;
-/// A node's buffers for shuffled entries are planned to use at most `1 / BUDGET_PARTS` of the memory budget
+/// A node's buffers for shuffled entries are planned to use at most `1 / BUDGET_DIVISOR` of the memory budget
 /// that its read-index subtasks leave. The rest is headroom for other builds and for sampling error.
-const BUDGET_PARTS: u64 = 2;
+const BUDGET_DIVISOR: u64 = 2;
 
 /// A node that is available to sort shuffle ranges.
 #[derive(Debug, Clone)]
@@ -73,8 +73,8 @@ impl ShuffleLayout {
         // Assign ranges to one thread of each node in turn, so that even a small number of ranges is spread
         // over the nodes.
         let rounds = 0..sorters.iter().map(|sorter| sorter.threads).max().unwrap_or(0);
-        let of_round = |round| (0..sorters.len()).filter(move |at| sorters[*at].threads > round);
-        let threads: Vec<usize> = rounds.flat_map(of_round).collect();
+        let nodes_in_round = |round| (0..sorters.len()).filter(move |at| sorters[*at].threads > round);
+        let threads: Vec<usize> = rounds.flat_map(nodes_in_round).collect();
         if threads.is_empty() {
             return Err("no node is available to sort the index entries".into());
         }
@@ -107,7 +107,7 @@ impl ShuffleLayout {
             let free_bytes = sorter
                 .budget_bytes
                 .saturating_sub(sorter.held_bytes + readers_bytes);
-            if bytes > free_bytes / BUDGET_PARTS {
+            if bytes > free_bytes / BUDGET_DIVISOR {
                 let (mib, free_mib) = (bytes.div_ceil(1 << 20), free_bytes >> 20);
                 return Err(format!(
                     "a node would hold {mib} MiB of index entries, more than half of the {free_mib} MiB \
@@ -124,23 +124,23 @@ impl ShuffleLayout {
     }
 
     /// Returns the positions of an index's ranges in `ranges`.
-    pub(crate) fn of_index(&self, id: IndexId) -> std::ops::Range<usize> {
+    pub(crate) fn index_ranges(&self, id: IndexId) -> std::ops::Range<usize> {
         let first = self
             .ranges
             .iter()
             .take_while(|range| range.index_id != id)
             .count();
-        let of_it = self.ranges[first..]
+        let matching = self.ranges[first..]
             .iter()
             .take_while(|range| range.index_id == id);
-        first..first + of_it.count()
+        first..first + matching.count()
     }
 
     /// Returns the position of the range that contains `key`, among the ranges of one index.
     #[inline]
-    pub(crate) fn find(&self, of_index: &std::ops::Range<usize>, key: &[u8]) -> usize {
-        let others = &self.ranges[of_index.start + 1..of_index.end];
-        of_index.start + others.partition_point(|range| order(&range.start, key).is_le())
+    pub(crate) fn find(&self, index_ranges: &std::ops::Range<usize>, key: &[u8]) -> usize {
+        let others = &self.ranges[index_ranges.start + 1..index_ranges.end];
+        index_ranges.start + others.partition_point(|range| order(&range.start, key).is_le())
     }
 
     /// Returns a human-readable summary of the layout.
@@ -205,7 +205,7 @@ mod tests {
     #[test]
     fn each_key_maps_to_one_range_of_its_index() {
         let layout = layout(30, &[4], 1000, 9).unwrap();
-        assert_eq!((layout.of_index(7), layout.of_index(3)), (0..4, 4..8));
+        assert_eq!((layout.index_ranges(7), layout.index_ranges(3)), (0..4, 4..8));
         let keys: [&[u8]; 5] = [b"", &[7, 255, 255], &[8], &[16, 0], &[255]];
         assert_eq!(keys.map(|key| layout.find(&(4..8), key)), [4, 4, 5, 6, 7]);
     }

@@ -23,7 +23,7 @@ const PUSH_TIMEOUT: Duration = Duration::from_secs(10);
 /// The current batch and the send state of one key range.
 #[derive(Default)]
 struct RangeSendBuffer {
-    parcel: ShuffleBatch,
+    batch: ShuffleBatch,
     entries: u64,
     sent: usize,
     is_in_flight: bool,
@@ -52,7 +52,7 @@ pub(crate) struct Outbox<'a> {
 }
 
 enum PushOutcome {
-    Taken,
+    Delivered,
     Failed(String),
     TimedOut,
 }
@@ -69,7 +69,7 @@ impl<'a> Outbox<'a> {
         let indexes = ids
             .iter()
             .enumerate()
-            .map(|(at, id)| (layout.of_index(*id), digest(at)));
+            .map(|(at, id)| (layout.index_ranges(*id), digest(at)));
         let buffer = |range: usize| RangeSendBuffer {
             entries: earlier.entries.get(range).copied().unwrap_or(0),
             sent: earlier.batches.get(range).copied().unwrap_or(0),
@@ -91,19 +91,19 @@ impl<'a> Outbox<'a> {
     /// `Some(range)` is returned. The caller must then pass the entry and the range to `send_and_push`.
     #[inline]
     pub(crate) fn push(&mut self, at: usize, key: &[u8], value: &[u8]) -> Option<usize> {
-        let (of_index, digest) = &mut self.indexes[at];
+        let (index_ranges, digest) = &mut self.indexes[at];
         digest.add(key, value);
-        let range = self.layout.find(of_index, key);
-        let filling = &mut self.ranges[range];
-        filling.entries += 1;
-        if filling.parcel.entries() == 0
-            || !filling
-                .parcel
+        let range = self.layout.find(index_ranges, key);
+        let buffer = &mut self.ranges[range];
+        buffer.entries += 1;
+        if buffer.batch.entries() == 0
+            || !buffer
+                .batch
                 .has_capacity_for(key, value, self.shuffle_batch_bytes)
         {
             return Some(range);
         }
-        filling.parcel.push(key, value);
+        buffer.batch.push(key, value);
         None
     }
 
@@ -114,9 +114,9 @@ impl<'a> Outbox<'a> {
         value: &[u8],
     ) -> Result<(), TaskError> {
         self.send(range).await?;
-        let parcel = &mut self.ranges[range].parcel;
-        *parcel = ShuffleBatch::with_capacity(self.shuffle_batch_bytes + SHUFFLE_BATCH_SPARE_BYTES);
-        parcel.push(key, value);
+        let batch = &mut self.ranges[range].batch;
+        *batch = ShuffleBatch::with_capacity(self.shuffle_batch_bytes + SHUFFLE_BATCH_SPARE_BYTES);
+        batch.push(key, value);
         Ok(())
     }
 
@@ -131,8 +131,8 @@ impl<'a> Outbox<'a> {
         let digests = self.indexes.iter().map(|(_, digest)| *digest);
         Ok(SentEntries {
             digests: digests.collect(),
-            entries: self.ranges.iter().map(|of| of.entries).collect(),
-            batches: self.ranges.iter().map(|of| of.sent).collect(),
+            entries: self.ranges.iter().map(|buffer| buffer.entries).collect(),
+            batches: self.ranges.iter().map(|buffer| buffer.sent).collect(),
         })
     }
 
@@ -141,9 +141,9 @@ impl<'a> Outbox<'a> {
         while self.ranges[range].is_in_flight || self.in_flight.len() >= SHUFFLE_BATCHES_IN_FLIGHT {
             self.wait_for_one().await?;
         }
-        let (filling, owner) = (&mut self.ranges[range], self.layout.owner_of(range));
-        let parcel = std::mem::take(&mut filling.parcel);
-        if parcel.entries() == 0 || filling.is_lost {
+        let (buffer, owner) = (&mut self.ranges[range], self.layout.owner_of(range));
+        let batch = std::mem::take(&mut buffer.batch);
+        if batch.entries() == 0 || buffer.is_lost {
             return Ok(());
         }
         let label = ShuffleBatchLabel {
@@ -152,28 +152,28 @@ impl<'a> Outbox<'a> {
             range,
             ordinal: self.context.subtask.ordinal,
             attempt: self.context.subtask.attempt,
-            number: filling.sent,
+            number: buffer.sent,
         };
-        filling.sent += 1;
+        buffer.sent += 1;
         if owner.node_id == self.engine.catalog().node_id() {
-            let added = self.engine.inboxes.add(&label, parcel);
-            self.note(
+            let added = self.engine.inboxes.add(&label, batch);
+            self.record_outcome(
                 range,
-                added.map_or_else(PushOutcome::Failed, |()| PushOutcome::Taken),
+                added.map_or_else(PushOutcome::Failed, |()| PushOutcome::Delivered),
             );
             return Ok(());
         }
-        filling.is_in_flight = true;
+        buffer.is_in_flight = true;
         let (transport, address) = (self.engine.transport.get().cloned(), owner.status_address.clone());
         let pushed = async move {
             let transport =
                 transport.ok_or("this node is not configured to send index entries to other nodes")?;
-            transport.push(&address, label.put_on(parcel)?).await
+            transport.push(&address, label.encode_message(batch)?).await
         };
         self.in_flight.spawn(async move {
             match tokio::time::timeout(PUSH_TIMEOUT, pushed).await {
-                Ok(Ok(())) => (range, PushOutcome::Taken),
-                Ok(Err(why)) => (range, PushOutcome::Failed(why)),
+                Ok(Ok(())) => (range, PushOutcome::Delivered),
+                Ok(Err(reason)) => (range, PushOutcome::Failed(reason)),
                 Err(_) => (range, PushOutcome::TimedOut),
             }
         });
@@ -194,18 +194,19 @@ impl<'a> Outbox<'a> {
             .and_then(Result::ok)
             .ok_or_else(ended)?;
         self.ranges[range].is_in_flight = false;
-        self.note(range, outcome);
+        self.record_outcome(range, outcome);
         Ok(())
     }
 
-    fn note(&mut self, range: usize, outcome: PushOutcome) {
+    fn record_outcome(&mut self, range: usize, outcome: PushOutcome) {
         let owner = self.layout.owner_of(range);
-        let why = match outcome {
-            PushOutcome::Taken => return,
-            PushOutcome::Failed(why) => why,
+        let reason = match outcome {
+            PushOutcome::Delivered => return,
+            PushOutcome::Failed(reason) => reason,
             PushOutcome::TimedOut => {
-                let of_owner = (0..self.ranges.len()).filter(|other| self.layout.owner_of(*other) == owner);
-                of_owner.for_each(|other| self.ranges[other].is_lost = true);
+                let owner_ranges =
+                    (0..self.ranges.len()).filter(|other| self.layout.owner_of(*other) == owner);
+                owner_ranges.for_each(|other| self.ranges[other].is_lost = true);
                 "the request timed out".into()
             }
         };
@@ -215,7 +216,7 @@ impl<'a> Outbox<'a> {
             subtask,
             range,
             node,
-            why,
+            why = reason,
             "cannot deliver index entries to the owner of a shuffle range; the range will be rebuilt from \
              the table"
         );

@@ -19,9 +19,9 @@ use crate::ingest::MemoryIngest;
 use crate::inputs::SubtaskPages;
 use crate::meta::{
     BuildMeta, INGEST_STEP, IngestOutput, MERGE_STEP, READ_STEP, ReadMeta, ReadOutput, SHUFFLING_KIND,
-    SubtaskRange, cancelled, parse, value,
+    SubtaskRange, cancelled, parse, to_value,
 };
-use crate::plan::{PlanPage, cursor_of};
+use crate::plan::{PlanPage, parse_cursor};
 use crate::{Backfill, BackfillKind};
 
 pub const LOST_STEPS: [&str; 3] = ["read-lost", "merge-lost", "ingest-lost"];
@@ -73,7 +73,7 @@ impl TaskKind for ShuffleKind {
             READ_LOST_STEP => plan_lost(input).await?,
             _ => return self.0.gather(input).await,
         };
-        Ok(value(&page)?)
+        Ok(to_value(&page)?)
     }
 
     fn plan(&self, input: &PlanInput<'_>) -> Result<Plan, TaskError> {
@@ -86,7 +86,7 @@ impl TaskKind for ShuffleKind {
         }
         let meta = context.task.meta.parsed::<BuildMeta>()?;
         self.0.engine.load_models(&meta).await?;
-        Ok(value(&ingest_range(&self.0.engine, &context, &meta).await?)?)
+        Ok(to_value(&ingest_range(&self.0.engine, &context, &meta).await?)?)
     }
 
     fn has_periodic_cleanup(&self) -> bool {
@@ -115,7 +115,7 @@ async fn plan_ranges(input: &GatherInput<'_>) -> Result<PlanPage, TaskError> {
     let meta = input.task.meta.parsed::<BuildMeta>()?;
     let layout = meta.layout()?;
     let mut pushed = vec![0; layout.ranges.len()];
-    let mut reads = SubtaskPages::new(input.subtasks, SubtaskRange::of_step(input.task, READ_STEP));
+    let mut reads = SubtaskPages::new(input.subtasks, SubtaskRange::for_step(input.task, READ_STEP));
     while let Some(read) = reads.next_output::<ReadOutput>().await? {
         for (sum, entries) in pushed.iter_mut().zip(read.pushed) {
             *sum += entries;
@@ -124,7 +124,7 @@ async fn plan_ranges(input: &GatherInput<'_>) -> Result<PlanPage, TaskError> {
     let mut subtasks = Vec::new();
     for (range, entries) in pushed.into_iter().enumerate().filter(|(_, entries)| *entries > 0) {
         let node_id = layout.owner_of(range).node_id.clone();
-        subtasks.push(value(&RangeMeta {
+        subtasks.push(to_value(&RangeMeta {
             range,
             node_id,
             entries,
@@ -137,7 +137,7 @@ async fn plan_ranges(input: &GatherInput<'_>) -> Result<PlanPage, TaskError> {
 /// splits the table in the same way as the first. Plans no subtasks if nothing was lost. The cursor holds the
 /// subtasks of the first scan that have not been repeated yet.
 async fn plan_lost(input: &GatherInput<'_>) -> Result<PlanPage, TaskError> {
-    let mut ingests = SubtaskPages::new(input.subtasks, SubtaskRange::of_step(input.task, INGEST_STEP));
+    let mut ingests = SubtaskPages::new(input.subtasks, SubtaskRange::for_step(input.task, INGEST_STEP));
     let mut lost = Vec::new();
     while let Some(ingest) = ingests.next_output::<IngestOutput>().await? {
         lost.extend(ingest.lost);
@@ -150,17 +150,17 @@ async fn plan_lost(input: &GatherInput<'_>) -> Result<PlanPage, TaskError> {
     if lost.is_empty() {
         return Ok(PlanPage::last(Vec::new(), reason));
     }
-    let reads = cursor_of(input)?.unwrap_or_else(|| SubtaskRange::of_step(input.task, READ_STEP));
+    let reads = parse_cursor(input)?.unwrap_or_else(|| SubtaskRange::for_step(input.task, READ_STEP));
     let (mut reads, mut subtasks) = (SubtaskPages::new(input.subtasks, reads), Vec::new());
     while subtasks.len() < PAGE_SUBTASKS
         && let Some(read) = reads.next().await?
     {
-        subtasks.push(value(&ReadMeta {
+        subtasks.push(to_value(&ReadMeta {
             lost: lost.clone(),
             ..parse(&read.meta)?
         })?);
     }
-    let next = Some(reads.rest()).filter(|rest| !rest.ordinals.is_empty());
+    let next = Some(reads.remaining()).filter(|rest| !rest.ordinals.is_empty());
     PlanPage::new(subtasks, reason, next)
 }
 
@@ -184,9 +184,9 @@ async fn ingest_range(
     let prefix = meta.key_prefix(range.index_id, None);
     let mut sorted = match engine.inboxes.take(context.task.id, part.range, part.entries) {
         Some(InboxContents::Sorted(sorted)) => sorted,
-        Some(InboxContents::Parcels(parcels)) => {
-            let (parcels, memory) = parcels.into_iter().unzip();
-            let (entries, duplicates) = sort_shuffle_batches(parcels, meta.duplicates(range.index_id));
+        Some(InboxContents::Batches(batches)) => {
+            let (batches, memory) = batches.into_iter().unzip();
+            let (entries, duplicates) = sort_shuffle_batches(batches, meta.duplicates(range.index_id));
             Box::new(SortedShuffleRange {
                 entries: entries.with_key_prefix(&prefix),
                 duplicates,
@@ -218,6 +218,6 @@ async fn ingest_range(
     }
     engine.inboxes.put_back(context.task.id, part.range, sorted);
     ingested?;
-    context.report.checkpoint(value(&ingest)?).await?;
+    context.report.checkpoint(to_value(&ingest)?).await?;
     Err(cancelled())
 }

@@ -35,17 +35,23 @@ impl ExchangeCheck {
 
 #[async_trait]
 impl RowCheck for ExchangeCheck {
-    async fn check(&mut self, rows: &StoredRowBatch, _first: u64) -> Result<Option<Violation>, TaskError> {
+    async fn check(
+        &mut self,
+        rows: &StoredRowBatch,
+        _first_row_number: u64,
+    ) -> Result<Option<Violation>, TaskError> {
         for at in 0..rows.len() {
             ilmenite_base::background::yield_periodically(at);
             let found = self.partitioner.locate(&rows.row(at), rows.handle(at)?);
             if found.map_err(DdlError::from)? != Some(self.partition) {
-                let mut partitions = self.table.partition.iter().flat_map(|of| &of.definitions);
-                let partition = partitions.find(|one| one.id == self.partition);
+                let mut partitions = self.table.partition.iter().flat_map(|info| &info.definitions);
+                let partition = partitions.find(|definition| definition.id == self.partition);
                 return Ok(Some(Violation {
                     at,
                     error: Error::exchange_of_misfit().into(),
-                    rule: partition.map(|one| one.name.original.clone()).unwrap_or_default(),
+                    rule: partition
+                        .map(|definition| definition.name.original.clone())
+                        .unwrap_or_default(),
                     values: self.partitioner.last_values(&self.table),
                 }));
             }

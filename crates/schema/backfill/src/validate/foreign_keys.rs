@@ -25,8 +25,8 @@ pub(super) struct ForeignKeysCheck {
 impl ForeignKeysCheck {
     pub(super) fn new(orphans: OrphanRowFinder, engine: &Backfill, meta: &BuildMeta) -> Self {
         let view = engine.catalog().view();
-        let of_import = meta.import.as_ref().map(|import| &import.table.schema);
-        let schema = of_import.or(view.schema_of(meta.table.id).map(|schema| &schema.name));
+        let import_schema = meta.import.as_ref().map(|import| &import.table.schema);
+        let schema = import_schema.or(view.schema_of(meta.table.id).map(|schema| &schema.name));
         ForeignKeysCheck {
             orphans,
             store: engine.store().clone(),
@@ -39,7 +39,11 @@ impl ForeignKeysCheck {
 
 #[async_trait]
 impl RowCheck for ForeignKeysCheck {
-    async fn check(&mut self, rows: &StoredRowBatch, _first: u64) -> Result<Option<Violation>, TaskError> {
+    async fn check(
+        &mut self,
+        rows: &StoredRowBatch,
+        _first_row_number: u64,
+    ) -> Result<Option<Violation>, TaskError> {
         let stored = rows.with_handles()?;
         let orphan = self.orphans.first(&self.store, self.snapshot, &stored).await;
         let Some(orphan) = orphan.map_err(DdlError::from)? else {

@@ -9,29 +9,33 @@ use ilmenite_task::TaskError;
 use super::{RowCheck, StoredRowBatch, Violation};
 
 pub(super) struct IndexPartsCheck {
-    extension: RowExtender,
+    extender: RowExtender,
     buffer: Vec<u8>,
 }
 
 impl IndexPartsCheck {
     /// Returns `None` if the new indexes contain only stored columns.
     pub(super) fn new(table: &TableInfo) -> Result<Option<Self>> {
-        let (extension, buffer) = (RowExtender::for_new_index_parts(table)?, Vec::new());
-        Ok((!extension.is_empty()).then_some(IndexPartsCheck { extension, buffer }))
+        let (extender, buffer) = (RowExtender::for_new_index_parts(table)?, Vec::new());
+        Ok((!extender.is_empty()).then_some(IndexPartsCheck { extender, buffer }))
     }
 }
 
 #[async_trait]
 impl RowCheck for IndexPartsCheck {
-    async fn check(&mut self, rows: &StoredRowBatch, first: u64) -> Result<Option<Violation>, TaskError> {
+    async fn check(
+        &mut self,
+        rows: &StoredRowBatch,
+        first_row_number: u64,
+    ) -> Result<Option<Violation>, TaskError> {
         for at in 0..rows.len() {
             ilmenite_base::background::yield_periodically(at);
-            self.extension.set_row_number(first + at as u64);
-            if let Err(error) =
-                self.extension
-                    .extend_shared(&rows.row(at), rows.handle(at)?, &mut self.buffer)
+            self.extender.set_row_number(first_row_number + at as u64);
+            if let Err(error) = self
+                .extender
+                .extend_shared(&rows.row(at), rows.handle(at)?, &mut self.buffer)
             {
-                return Violation::of_expression(at, error, self.extension.failed_column()).map(Some);
+                return Violation::from_expression_error(at, error, self.extender.failed_column()).map(Some);
             }
         }
         Ok(None)

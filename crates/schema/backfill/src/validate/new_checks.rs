@@ -9,19 +9,23 @@ use super::{RowCheck, StoredRowBatch, Violation};
 
 #[async_trait]
 impl RowCheck for CheckConstraintValidator {
-    async fn check(&mut self, rows: &StoredRowBatch, _first: u64) -> Result<Option<Violation>, TaskError> {
+    async fn check(
+        &mut self,
+        rows: &StoredRowBatch,
+        _first_row_number: u64,
+    ) -> Result<Option<Violation>, TaskError> {
         for at in 0..rows.len() {
             ilmenite_base::background::yield_periodically(at);
-            let broken = match self.find_violation(&rows.row(at), rows.handle(at)?) {
-                Ok(broken) => broken,
-                Err(error) => return Violation::of_expression(at, error, None).map(Some),
+            let violation = match self.find_violation(&rows.row(at), rows.handle(at)?) {
+                Ok(violation) => violation,
+                Err(error) => return Violation::from_expression_error(at, error, None).map(Some),
             };
-            if let Some(broken) = broken {
+            if let Some(violation) = violation {
                 return Ok(Some(Violation {
                     at,
-                    error: Error::check_violated(&broken.check).into(),
-                    rule: broken.check,
-                    values: broken.values,
+                    error: Error::check_violated(&violation.check).into(),
+                    rule: violation.check,
+                    values: violation.values,
                 }));
             }
         }

@@ -24,24 +24,28 @@ impl NewTypesCheck {
 
 #[async_trait]
 impl RowCheck for NewTypesCheck {
-    async fn check(&mut self, rows: &StoredRowBatch, first: u64) -> Result<Option<Violation>, TaskError> {
+    async fn check(
+        &mut self,
+        rows: &StoredRowBatch,
+        first_row_number: u64,
+    ) -> Result<Option<Violation>, TaskError> {
         for at in 0..rows.len() {
             ilmenite_base::background::yield_periodically(at);
-            let misfit = self
+            let violation = self
                 .types
                 .check_stored(
                     &rows.row(at),
                     rows.handle(at)?,
-                    first + at as u64,
+                    first_row_number + at as u64,
                     &mut self.values,
                 )
                 .map_err(DdlError::from)?;
-            if let Some(misfit) = misfit {
+            if let Some(violation) = violation {
                 return Ok(Some(Violation {
                     at,
-                    error: misfit.error.into(),
-                    rule: misfit.column,
-                    values: misfit.value,
+                    error: violation.error.into(),
+                    rule: violation.column,
+                    values: violation.value,
                 }));
             }
         }

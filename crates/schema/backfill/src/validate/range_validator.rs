@@ -7,7 +7,7 @@ use ilmenite_store::{KeyRange, KvBatch, ScanOptions};
 use ilmenite_task::{SubtaskContext, TaskError};
 
 use super::rewrite::RowRewriter;
-use super::{RowCheck, StoredRowBatch, Violation, checks_of};
+use super::{RowCheck, StoredRowBatch, Violation, row_checks};
 use crate::Backfill;
 use crate::ingest_writer::IngestWriter;
 use crate::meta::{BuildMeta, cancelled, store_error};
@@ -19,9 +19,9 @@ pub(crate) struct RangeValidator<'a> {
     meta: &'a BuildMeta,
     range: KeyRange,
     rules: Vec<Box<dyn RowCheck>>,
-    rewriting: Option<RowRewriter>,
+    rewriter: Option<RowRewriter>,
     /// The ingest of the current range's rewritten rows.
-    ingesting: Option<IngestWriter<'a>>,
+    writer: Option<IngestWriter<'a>>,
     /// The number of rows of the current range that have been validated.
     rows: u64,
 }
@@ -37,25 +37,25 @@ impl<'a> RangeValidator<'a> {
             // A copy to another layout begins only after the job has validated and rewritten the rows.
             return Ok(None);
         }
-        let (rules, rewriting) = (checks_of(engine, meta)?, RowRewriter::new(meta)?);
+        let (rules, rewriter) = (row_checks(engine, meta)?, RowRewriter::new(meta)?);
         Ok(
-            (!rules.is_empty() || rewriting.is_some()).then_some(RangeValidator {
+            (!rules.is_empty() || rewriter.is_some()).then_some(RangeValidator {
                 engine,
                 context,
                 meta,
                 range: KeyRange::default(),
                 rules,
-                rewriting,
-                ingesting: None,
+                rewriter,
+                writer: None,
                 rows: 0,
             }),
         )
     }
 
     /// Starts validating a range of rows.
-    pub(crate) async fn enter(&mut self, range: KeyRange) -> Result<(), TaskError> {
-        if self.rewriting.is_some() {
-            self.ingesting =
+    pub(crate) async fn begin_range(&mut self, range: KeyRange) -> Result<(), TaskError> {
+        if self.rewriter.is_some() {
+            self.writer =
                 Some(IngestWriter::begin(self.engine, self.context, self.meta, range.clone()).await?);
         }
         (self.range, self.rows) = (range, 0);
@@ -64,24 +64,24 @@ impl<'a> RangeValidator<'a> {
 
     /// Validates and rewrites the next batch of the range. On return, `batch` holds the rows in their
     /// rewritten form.
-    pub(crate) async fn at(&mut self, batch: &mut KvBatch) -> Result<(), TaskError> {
+    pub(crate) async fn validate_batch(&mut self, batch: &mut KvBatch) -> Result<(), TaskError> {
         let rows = StoredRowBatch::new(std::mem::take(batch));
         if self.first_violation(&rows, 1).await?.is_some() {
             return Err(self.failure(&rows).await?.into());
         }
         self.rows += rows.len() as u64;
         *batch = rows.into_batch();
-        if let (Some(rewriting), Some(ingesting)) = (&mut self.rewriting, &mut self.ingesting) {
-            ingesting.write(&rewriting.written).await?;
-            rewriting.put_into(batch);
+        if let (Some(rewriter), Some(writer)) = (&mut self.rewriter, &mut self.writer) {
+            writer.write(&rewriter.written).await?;
+            rewriter.replace_changed_rows(batch);
         }
         Ok(())
     }
 
     /// Completes the ingest of the rewritten rows. Call this at the end of a range, and before a checkpoint.
-    pub(crate) async fn leave(&mut self) -> Result<(), TaskError> {
-        match self.ingesting.take() {
-            Some(ingesting) => ingesting.finish().await.map(drop),
+    pub(crate) async fn finish_range(&mut self) -> Result<(), TaskError> {
+        match self.writer.take() {
+            Some(writer) => writer.finish().await.map(drop),
             None => Ok(()),
         }
     }
@@ -90,14 +90,14 @@ impl<'a> RangeValidator<'a> {
     async fn first_violation(
         &mut self,
         rows: &StoredRowBatch,
-        first: u64,
+        first_row_number: u64,
     ) -> Result<Option<Violation>, TaskError> {
         let mut found: Option<Violation> = None;
         let rules = self.rules.iter_mut().map(|rule| &mut **rule as &mut dyn RowCheck);
-        let rewriting = self.rewriting.as_mut();
-        let rewriting = rewriting.map(|rewriting| rewriting as &mut dyn RowCheck);
-        for check in rules.chain(rewriting) {
-            if let Some(violation) = check.check(rows, first).await?
+        let rewriter = self.rewriter.as_mut();
+        let rewriter = rewriter.map(|rewriter| rewriter as &mut dyn RowCheck);
+        for check in rules.chain(rewriter) {
+            if let Some(violation) = check.check(rows, first_row_number).await?
                 && found.as_ref().is_none_or(|found| violation.at < found.at)
             {
                 found = Some(violation);
@@ -110,8 +110,8 @@ impl<'a> RangeValidator<'a> {
     async fn failure(&mut self, rows: &StoredRowBatch) -> Result<BuildFailure, TaskError> {
         // Error messages number rows within the table, not the range, so the checks are repeated with the
         // correct row number.
-        let first = 1 + self.rows_before().await? + self.rows;
-        let violation = self.first_violation(rows, first).await?;
+        let first_row_number = 1 + self.rows_before().await? + self.rows;
+        let violation = self.first_violation(rows, first_row_number).await?;
         let Some(violation) = violation else {
             return Err(DdlError::bug("a row failed validation but passed when it was checked again").into());
         };
@@ -119,7 +119,7 @@ impl<'a> RangeValidator<'a> {
             true => self.table_conflicts().await?,
             false => vec![conflict(
                 self.meta,
-                self.meta.rows_id(&self.range),
+                self.meta.physical_id_of(&self.range),
                 rows,
                 &violation,
             )?],
@@ -161,7 +161,7 @@ impl<'a> RangeValidator<'a> {
 
     /// Counts the rows of the table or partition that precede the range.
     async fn rows_before(&mut self) -> Result<u64, TaskError> {
-        let (start, _) = record_range(self.meta.rows_id(&self.range));
+        let (start, _) = record_range(self.meta.physical_id_of(&self.range));
         let before = KeyRange::new(start, self.range.start.clone());
         let options = ScanOptions {
             key_only: true,

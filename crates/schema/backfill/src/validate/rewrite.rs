@@ -15,27 +15,27 @@ use super::{RowCheck, StoredRowBatch, Violation};
 use crate::meta::BuildMeta;
 
 pub(super) struct RowRewriter {
-    extension: RowExtender,
+    extender: RowExtender,
     /// The rewritten form of the rows in the last batch that changed.
     pub written: KvBatch,
-    longer: Vec<u8>,
+    extended: Vec<u8>,
 }
 
 impl RowRewriter {
     /// Returns `None` if the rows need no new columns.
     pub(super) fn new(meta: &BuildMeta) -> Result<Option<Self>> {
-        let extension = RowExtender::for_new_columns(&meta.table)?;
+        let extender = RowExtender::for_new_columns(&meta.table)?;
         Ok(
-            (!extension.is_empty() && !meta.only_foreign_keys).then(|| RowRewriter {
-                extension,
+            (!extender.is_empty() && !meta.only_foreign_keys).then(|| RowRewriter {
+                extender,
                 written: KvBatch::new(),
-                longer: Vec::new(),
+                extended: Vec::new(),
             }),
         )
     }
 
     /// Replaces the changed rows in `rows`, the last checked batch, with their rewritten form.
-    pub(super) fn put_into(&mut self, rows: &mut KvBatch) {
+    pub(super) fn replace_changed_rows(&mut self, rows: &mut KvBatch) {
         if self.written.len() == rows.len() {
             std::mem::swap(&mut self.written, rows);
             return;
@@ -46,8 +46,8 @@ impl RowRewriter {
         let mut all = KvBatch::with_capacity(rows.len(), rows.bytes() + self.written.bytes());
         let mut written = self.written.iter().peekable();
         for (key, row) in rows.iter() {
-            let longer = written.next_if(|(of, _)| *of == key);
-            all.push(key, longer.map_or(row, |(_, longer)| longer));
+            let extended = written.next_if(|(written_key, _)| *written_key == key);
+            all.push(key, extended.map_or(row, |(_, extended)| extended));
         }
         *rows = all;
     }
@@ -55,20 +55,25 @@ impl RowRewriter {
 
 #[async_trait]
 impl RowCheck for RowRewriter {
-    async fn check(&mut self, rows: &StoredRowBatch, first: u64) -> Result<Option<Violation>, TaskError> {
+    async fn check(
+        &mut self,
+        rows: &StoredRowBatch,
+        first_row_number: u64,
+    ) -> Result<Option<Violation>, TaskError> {
         self.written.clear();
         for at in 0..rows.len() {
             ilmenite_base::background::yield_periodically(at);
-            self.extension.set_row_number(first + at as u64);
+            self.extender.set_row_number(first_row_number + at as u64);
             let row = rows.row(at);
             match self
-                .extension
-                .extend_shared(&row, rows.handle(at)?, &mut self.longer)
+                .extender
+                .extend_shared(&row, rows.handle(at)?, &mut self.extended)
             {
-                Ok(longer) if longer == row => {}
-                Ok(longer) => self.written.push(rows.key(at), longer),
+                Ok(extended) if extended == row => {}
+                Ok(extended) => self.written.push(rows.key(at), extended),
                 Err(error) => {
-                    return Violation::of_expression(at, error, self.extension.failed_column()).map(Some);
+                    return Violation::from_expression_error(at, error, self.extender.failed_column())
+                        .map(Some);
                 }
             }
         }

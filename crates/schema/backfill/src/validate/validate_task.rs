@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::RangeValidator;
 use crate::Backfill;
 use crate::checkpoint::{Checkpoints, ScanPosition, restore};
-use crate::meta::{BuildMeta, ReadMeta, cancelled, parse, store_error, value};
+use crate::meta::{BuildMeta, ReadMeta, cancelled, parse, store_error, to_value};
 use crate::plan::PlanPage;
 use crate::scan_plan::plan_read;
 
@@ -50,7 +50,7 @@ impl TaskKind for ValidateKind {
 
     async fn gather(&self, input: &GatherInput<'_>) -> Result<Value, TaskError> {
         let meta = input.task.meta.parsed::<BuildMeta>()?;
-        Ok(value(&plan_read(self.0.store(), input, &meta).await?)?)
+        Ok(to_value(&plan_read(self.0.store(), input, &meta).await?)?)
     }
 
     fn plan(&self, input: &PlanInput<'_>) -> Result<Plan, TaskError> {
@@ -62,14 +62,14 @@ impl TaskKind for ValidateKind {
         let ranges = parse::<ReadMeta>(&context.subtask.meta)?.ranges();
         let (_, batch_rows) = self.0.settings(meta.job_id).await?;
         let options = ilmenite_table::scan_options(batch_rows);
-        let mut look = RangeValidator::new(&self.0, &context, &meta)?;
+        let mut validator = RangeValidator::new(&self.0, &context, &meta)?;
         let mut state: ValidateCheckpoint = restore(&context)?;
         let (mut checkpoints, mut batch) = (Checkpoints::new(&self.0, &context), KvBatch::new());
-        while let Some(range) = state.position.rest_of(&ranges) {
+        while let Some(range) = state.position.remaining_range(&ranges) {
             let scan = self.0.store().scan(range.clone(), meta.snapshot, options);
             let mut scan = scan.map_err(store_error)?;
-            if let Some(look) = &mut look {
-                look.enter(range).await?;
+            if let Some(validator) = &mut validator {
+                validator.begin_range(range).await?;
             }
             let mut is_due = false;
             while !is_due {
@@ -81,16 +81,16 @@ impl TaskKind for ValidateKind {
                     return Err(cancelled());
                 }
                 state.progress.bytes += batch.bytes() as u64;
-                if let Some(look) = &mut look {
-                    look.at(&mut batch).await?;
+                if let Some(validator) = &mut validator {
+                    validator.validate_batch(&mut batch).await?;
                 }
-                state.position.pass(&batch);
+                state.position.advance_past(&batch);
                 state.progress.rows += batch.len() as u64;
                 context.progress(state.progress);
                 is_due = checkpoints.is_due();
             }
-            if let Some(look) = &mut look {
-                look.leave().await?;
+            if let Some(validator) = &mut validator {
+                validator.finish_range().await?;
             }
             if is_due {
                 checkpoints.record(&state).await?;
@@ -98,7 +98,7 @@ impl TaskKind for ValidateKind {
         }
         context.progress(state.progress);
         let rows = state.progress.rows;
-        Ok(value(&ValidateOutput { rows })?)
+        Ok(to_value(&ValidateOutput { rows })?)
     }
 
     /// Only drops the cached job settings, because this task writes no objects.

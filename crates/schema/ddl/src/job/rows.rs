@@ -22,7 +22,7 @@
 
 use bytes::Bytes;
 use ilmenite_alter::{JobId, Result};
-use ilmenite_backfill::job_rows::{self, JOB_PREFIX, key_of};
+use ilmenite_backfill::job_rows::{self, JOB_PREFIX, prefixed_key};
 pub(crate) use ilmenite_backfill::job_rows::{job_key, source_key, storage_key};
 use ilmenite_base::{JsonCodec, json_codec};
 use ilmenite_catalog::{Name, SchemaInfo, TableId, TableInfo};
@@ -42,11 +42,11 @@ const DROPPED_PREFIX: &[u8] = b"i/ddl/dropped/";
 pub(crate) const DELETE_RANGE_PREFIX: &[u8] = b"i/ddl/delete_range/";
 
 pub(crate) fn history_key(id: JobId) -> Bytes {
-    key_of(HISTORY_PREFIX, id)
+    prefixed_key(HISTORY_PREFIX, id)
 }
 
 pub(crate) fn samples_key(id: JobId) -> Bytes {
-    key_of(SAMPLES_PREFIX, id)
+    prefixed_key(SAMPLES_PREFIX, id)
 }
 
 /// A key range that is unreachable, and can be deleted, once its job is in the history.
@@ -85,7 +85,7 @@ pub(crate) struct DroppedTable {
 json_codec!(DroppedTable);
 
 pub(crate) fn dropped_key(table: TableId) -> Bytes {
-    key_of(DROPPED_PREFIX, table)
+    prefixed_key(DROPPED_PREFIX, table)
 }
 
 pub(crate) fn delete_range_key(id: JobId, n: u32) -> Bytes {
@@ -200,7 +200,7 @@ impl JobStore {
     /// Returns the key ranges scheduled for deletion under `id`. This is the id of a job, or of a dropped
     /// table that can no longer be recovered.
     pub(crate) async fn delete_ranges_of(&self, id: JobId) -> Result<Vec<StoredMetadataRow<DeleteRange>>> {
-        self.all(&key_of(DELETE_RANGE_PREFIX, id)).await
+        self.all(&prefixed_key(DELETE_RANGE_PREFIX, id)).await
     }
 
     pub(crate) async fn dropped_tables(&self) -> Result<Vec<StoredMetadataRow<DroppedTable>>> {

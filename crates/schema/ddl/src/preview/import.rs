@@ -15,7 +15,7 @@ use ilmenite_types::FieldFlags;
 use crate::estimate::sample::{SAMPLE_BYTES, SAMPLE_ROWS};
 use crate::estimate::{Estimator, ImportEstimate};
 use crate::worker::dry_run::{ImportDryRun, dry_run_import};
-use ilmenite_backfill::{ImportRowSample, duplicate_under, file_groups};
+use ilmenite_backfill::{ImportRowSample, duplicate_key_error, file_groups};
 
 /// The number of keys looked up in one request to the store.
 const LOOKED_UP: usize = 256;
@@ -70,14 +70,20 @@ pub(crate) async fn preview_import(
         job,
         mut table,
         snapshot,
-    } = dry_run_import(estimator.store, estimator.catalog, request, first.are_ahead).await?;
+    } = dry_run_import(
+        estimator.store,
+        estimator.catalog,
+        request,
+        first.has_unallocated_ids,
+    )
+    .await?;
     let (import, settings) = (job.statement.as_import()?, &request.settings);
     // Indexes that are not public may have been removed by the time the import runs.
     table.indexes.retain(|index| index.state == SchemaState::Public);
     table.retained_indexes.clear();
 
     let sample = sample_of(&table, &first.rows)?;
-    let (keys, without_place) = unique_keys(&table, &sample, first.are_numbered)?;
+    let (keys, without_place) = unique_keys(&table, &sample, first.needs_auto_ids)?;
     let conflicts = conflicts(estimator.store, &table, &keys, snapshot).await?;
     let (times, unknown_files) = times_as_much(import, first.share);
     let times = times * first.rows.len() as f64 / sample.len().max(1) as f64;
@@ -144,7 +150,7 @@ async fn conflicts(
             conflicts.with_table += u64::from(is_in_table);
             conflicts.among += u64::from(!is_in_table);
             if conflicts.first.is_none() {
-                conflicts.first = Some(duplicate_under(table, &unique.key, &unique.value)?);
+                conflicts.first = Some(duplicate_key_error(table, &unique.key, &unique.value)?);
             }
         }
         // Yields explicitly, because reads from the embedded store never yield.

@@ -66,7 +66,7 @@ pub(super) fn note_read(job: &mut Job, totals: &BackfillTotals) -> Result<()> {
 /// since the parts are numbered concurrently. One of the two rows would then be discarded as a duplicate,
 /// although the files contain no duplicate.
 fn numbers_may_meet(totals: &BackfillTotals) -> bool {
-    let (given, own) = (totals.least_auto_id, totals.diagnostics.greatest_own_id);
+    let (given, own) = (totals.min_auto_id, totals.diagnostics.greatest_own_id);
     totals.numbered_subtasks > 1 && given.zip(own).is_some_and(|(given, own)| given <= own)
 }
 

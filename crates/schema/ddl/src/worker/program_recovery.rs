@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ilmenite_alter::{JobId, JobWarning, Result};
-use ilmenite_backfill::job_rows::key_of;
+use ilmenite_backfill::job_rows::prefixed_key;
 use ilmenite_catalog::{
     DatabaseProgram, EventSchedule, EventStatus, Name, SchemaInfo, TableInfo, take_last_execution,
 };
@@ -21,7 +21,7 @@ use super::step::Step;
 
 /// Returns the key prefix of the programs that a job has dropped. The program's id follows it.
 fn prefix(job: JobId) -> Bytes {
-    key_of(b"i/ddl/dropped_program/", job)
+    prefixed_key(b"i/ddl/dropped_program/", job)
 }
 
 /// Returns the routines and events that the DROP DATABASE job `job` has retained.
@@ -39,7 +39,7 @@ impl Step<'_> {
         for program in view.programs(&schema.name.lower) {
             self.names.drop_program(self.txn, program.id())?;
             if !self.job.retained_tables.is_empty() {
-                let key = key_of(&prefix(self.job.id), program.id());
+                let key = prefixed_key(&prefix(self.job.id), program.id());
                 let mut program = program.clone();
                 // A one-time event that has started must not run again under the id that FLASHBACK gives it.
                 if let DatabaseProgram::Event(event) = &mut program
