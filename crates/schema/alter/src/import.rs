@@ -10,10 +10,10 @@ use crate::statement::TableName;
 
 /// The maximum number of characters of the target table's name that are used to name `<table>_conflicts`, the
 /// table that receives conflicting rows. The suffix must fit within the identifier length limit.
-const STEM_CHARS: usize = 54;
+const CONFLICTS_NAME_PREFIX_CHARS: usize = 54;
 
 /// The file name extensions of compressed files.
-const ENDINGS: [&str; 5] = ["gz", "gzip", "zst", "zstd", "snappy"];
+const COMPRESSED_EXTENSIONS: [&str; 5] = ["gz", "gzip", "zst", "zstd", "snappy"];
 
 /// The description of an import, as stored in its job. The full URI can contain secrets, so it is stored in a
 /// separate row that is never displayed.
@@ -125,13 +125,19 @@ impl ImportInto {
     /// them.
     pub fn conflicts_name(&self) -> Option<TableName> {
         (self.on_duplicate == OnDuplicate::Capture).then(|| {
-            let stem: String = self.table.table.original.chars().take(STEM_CHARS).collect();
+            let stem: String = self
+                .table
+                .table
+                .original
+                .chars()
+                .take(CONFLICTS_NAME_PREFIX_CHARS)
+                .collect();
             TableName::new(self.table.schema.original.clone(), stem + "_conflicts")
         })
     }
 
     /// Returns whether the import skips rows with duplicate keys instead of failing.
-    pub fn resolves(&self) -> bool {
+    pub fn resolves_duplicates(&self) -> bool {
         self.on_duplicate != OnDuplicate::Error
     }
 }
@@ -163,10 +169,14 @@ impl SourceFile {
 
     /// Splits the file name into the name without its compression extension and that extension, if there is
     /// one.
-    pub fn packing(&self) -> (&str, Option<&str>) {
-        let is_packed = |ending: &str| ENDINGS.iter().any(|known| known.eq_ignore_ascii_case(ending));
+    pub fn split_compression_extension(&self) -> (&str, Option<&str>) {
+        let is_compressed = |extension: &str| {
+            COMPRESSED_EXTENSIONS
+                .iter()
+                .any(|known| known.eq_ignore_ascii_case(extension))
+        };
         match self.name.rsplit_once('.') {
-            Some((name, ending)) if is_packed(ending) => (name, Some(ending)),
+            Some((name, extension)) if is_compressed(extension) => (name, Some(extension)),
             _ => (&self.name, None),
         }
     }

@@ -38,26 +38,26 @@ pub use column_diff::lossy_columns;
 pub use create_table::{build_table, copy_table};
 pub use exchange::{begin_row_ids, check_exchange, end_exchange, have_same_layout};
 pub use foreign_key::{
-    check_foreign_key_values, check_referential_actions, own_path, rename_constraints, tie,
+    check_foreign_key_values, check_referential_actions, child_key_path, link_foreign_key, rename_constraints,
 };
 use index::forbid_nulls;
 pub use index::recompute_key_flags;
 pub use index::{build_index, index_warnings};
-pub use partition::{change_partitions, divide};
+pub use partition::{change_partitions, repartitioned_table};
 pub use programs::{add_trigger, altered_event};
 pub use publish::publish_alter;
 pub use rebuild::{RebuiltTable, rebuilt_table};
-pub use retained_columns::{abandon_retention, begin_retention, keep_columns};
-pub use retention::keep_dropped;
+pub use retained_columns::{abandon_retention, begin_retention, retain_columns};
+pub use retention::retain_dropped_indexes;
 pub use row_keys::{
-    begin_renumbering, change_row_keys, cluster_primary_key, clusters_key, first_number, forget_row_keys,
+    begin_renumbering, change_row_keys, cluster_primary_key, clusters_key, first_number, reset_row_keys,
 };
 pub use sequence::define_sequence;
 pub use subjob::SubJob;
 pub use uncluster::leaves_clustered_key;
 pub use undo::{
     ObjectDefinition, PartitionExchange, PartitioningChange, ReversibleChange, TableChange, UndoPlan,
-    net_renames, plan_undo, spec_of, track_identities,
+    index_spec, net_renames, plan_undo, track_identities,
 };
 
 use ilmenite_catalog::{CheckInfo, ColumnId, ColumnInfo, SchemaState, TableInfo};
@@ -70,9 +70,9 @@ pub const MAX_KEYS: usize = 64;
 pub const MAX_KEY_PARTS: usize = 16;
 pub const MAX_KEY_BYTES: usize = 3072;
 
-pub(crate) fn check_name(name: &str, wrong: impl FnOnce(String) -> DdlError) -> Result<()> {
+pub(crate) fn check_name(name: &str, invalid_name_error: impl FnOnce(String) -> DdlError) -> Result<()> {
     if name.is_empty() || name.ends_with(' ') || name.contains('\0') {
-        return Err(wrong(name.to_owned()));
+        return Err(invalid_name_error(name.to_owned()));
     }
     check_name_length(name)
 }
@@ -99,9 +99,9 @@ pub fn check_table_name(name: &str) -> Result<()> {
 /// rows lack a column that is computed from other columns. The `validate` task performs the scan.
 pub fn needs_validation_scan(table: &TableInfo) -> bool {
     let is_new = |check: &CheckInfo| check.enforced && check.state != SchemaState::Public;
-    let is_lacking = |column: &ColumnInfo| ilmenite_table::needs_row_scan(table, column);
+    let needs_scan = |column: &ColumnInfo| ilmenite_table::needs_row_scan(table, column);
     let mut columns = table.columns.iter();
-    columns.any(|column| column.changing_type.is_some() || is_lacking(column))
+    columns.any(|column| column.changing_type.is_some() || needs_scan(column))
         || ilmenite_table::rewrites_rows(table)
         || table.checks.list.iter().any(is_new)
         || table
@@ -130,8 +130,8 @@ pub(crate) fn reorder_columns(table: &mut TableInfo, change: impl FnOnce(&mut Ta
         retained_indexes,
         ..
     } = table;
-    let kept = retained_indexes.iter_mut().map(|kept| &mut kept.index);
-    for index in indexes.iter_mut().chain(kept) {
+    let retained = retained_indexes.iter_mut().map(|retained| &mut retained.index);
+    for index in indexes.iter_mut().chain(retained) {
         for part in &mut index.columns {
             let id = before.get(part.offset).copied();
             let column = columns.iter().find(|c| Some(c.id) == id).ok_or_else(|| {

@@ -623,7 +623,7 @@ pub struct JobWarning {
 }
 
 impl JobWarning {
-    pub fn of(note: &ilmenite_error::Error) -> Self {
+    pub fn from_error(note: &ilmenite_error::Error) -> Self {
         JobWarning {
             code: note.code,
             message: note.message.clone(),

@@ -119,7 +119,7 @@ impl BuildMeta {
     /// duplicate keys has such steps.
     pub fn steps_before_read(&self) -> usize {
         match &self.import {
-            Some(import) if import.resolves() => RESOLVING_STEPS.len(),
+            Some(import) if import.resolves_duplicates() => RESOLVING_STEPS.len(),
             _ => 0,
         }
     }

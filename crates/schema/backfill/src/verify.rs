@@ -203,7 +203,10 @@ async fn read_back(
         samples: samples.take(MAX_DUPLICATE_SAMPLES).collect(),
         ..Duplicates::default()
     };
-    let resolves = meta.import.as_ref().is_some_and(|import| import.resolves());
+    let resolves = meta
+        .import
+        .as_ref()
+        .is_some_and(|import| import.resolves_duplicates());
     let mut failure = None;
     if !duplicates.samples.is_empty() && !resolves {
         add_duplicates(meta, COPIES, &[], &duplicates, &mut failure)?;

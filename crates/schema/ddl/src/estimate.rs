@@ -495,7 +495,11 @@ impl Estimator<'_> {
         }
         if let Some(layout) = &estimate.layout {
             (sorted, ranges) = (SortCostEstimate::default(), layout.ranges.len() as u64);
-        } else if job.statement.import().is_some_and(ImportInto::resolves) {
+        } else if job
+            .statement
+            .import()
+            .is_some_and(ImportInto::resolves_duplicates)
+        {
             // Resolving duplicate keys writes all the data to sorted runs a second time.
             sorted += sorted;
         }

@@ -11,9 +11,9 @@ pub trait FollowedTables: Send + Sync {
 
 /// Returns the origin with which a client's statement runs, or fails if it would change a followed object.
 pub(crate) fn admit(followed: &dyn FollowedTables, statement: &DdlStatement) -> Result<JobOrigin> {
-    let mut involved = statement.involving();
+    let mut involved = statement.involved_objects();
     match statement {
-        _ if statement.is_about_locks() => involved.clear(),
+        _ if statement.changes_only_locks() => involved.clear(),
         // A rebuild leaves the definition as the source has it.
         DdlStatement::AlterTable { actions, .. }
             if matches!(actions[..], [AlterAction::RebuildIndex { .. }]) =>

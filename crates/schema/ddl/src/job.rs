@@ -345,11 +345,11 @@ impl Job {
         settings: &JobSettings,
         now: Timestamp,
     ) -> Self {
-        let involving = statement.involving();
+        let involving = statement.involved_objects();
         let (schema_name, table_name) = statement.subject();
         // A replica needs the change for the rows that follow it, and an undo is expected to take effect.
         let postpones = settings.postpones && !settings.origin.is_replicated() && settings.undoes.is_none();
-        let announces = settings.announces && !statement.is_about_locks();
+        let announces = settings.announces && !statement.changes_only_locks();
         Job {
             id,
             kind: JobType::of(&statement),

@@ -153,7 +153,11 @@ fn phases(job: &Job, step: &'static str) -> Vec<ProgressPhase> {
         share,
         seconds: share,
     };
-    if job.statement.import().is_some_and(ImportInto::resolves) {
+    if job
+        .statement
+        .import()
+        .is_some_and(ImportInto::resolves_duplicates)
+    {
         let building = BUILD_STEPS.into_iter().zip(SHARES.map(|share| share / 2.0));
         let resolving = RESOLVING_STEPS.into_iter().zip(RESOLVING_SHARES);
         return resolving.chain(building).map(by_share).collect();

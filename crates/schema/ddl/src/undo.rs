@@ -40,7 +40,7 @@ pub(crate) struct CheckedSchema {
 impl CheckedSchema {
     fn of(view: &SchemaView, statement: &DdlStatement) -> Self {
         let find = |object: &InvolvedObject| view.table(&object.schema, object.table.as_ref()?);
-        let named = Vec::from_iter(statement.involving().iter().map(find));
+        let named = Vec::from_iter(statement.involved_objects().iter().map(find));
         let relatives = named
             .iter()
             .flatten()
@@ -74,7 +74,7 @@ impl Job {
         let target = self.undo_target.as_ref();
         target
             .map(|target| target.job)
-            .or_else(|| self.statement.released_undo())
+            .or_else(|| self.statement.legacy_undo_target())
     }
 
     /// Plans the undo of this finished job, for an undo that is requested at `now`.
@@ -110,7 +110,9 @@ impl Job {
             (None, JobState::Synced) if self.kind.drops_tables() => {
                 "use RECOVER TABLE to recover the dropped or truncated table".into()
             }
-            (None, JobState::Synced) if self.undo_seconds > 0 || self.statement.released_undo().is_some() => {
+            (None, JobState::Synced)
+                if self.undo_seconds > 0 || self.statement.legacy_undo_target().is_some() =>
+            {
                 format!("this '{}' change is not reversible", self.kind.as_str())
             }
             (None, JobState::Synced) => {

@@ -30,7 +30,7 @@ pub(crate) struct ExaminedFile {
 
 /// Returns the extension of the file's name, apart from compression.
 pub fn extension(file: &SourceFile) -> &str {
-    file.packing()
+    file.split_compression_extension()
         .0
         .rsplit_once('.')
         .map_or("", |(_, extension)| extension)

@@ -68,7 +68,7 @@ impl ImportFileReader {
         Ok(ImportFileReader {
             source,
             file: file.clone(),
-            unpacker: FileDecompressor::of(file.packing().1)?,
+            unpacker: FileDecompressor::of(file.split_compression_extension().1)?,
             at: part.start,
             part,
             ahead: None,

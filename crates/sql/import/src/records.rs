@@ -212,7 +212,7 @@ async fn next_text(file: &mut ImportFileReader, decoder: &mut TextDecoder) -> Re
 }
 
 fn parquet_file(text: &ImportFileReader) -> Result<Arc<BlockingFileReader>> {
-    if text.file().packing().1.is_some() {
+    if text.file().split_compression_extension().1.is_some() {
         return Err(text.cannot_read(
             "a Parquet file needs random access and cannot be compressed as a whole; decompress it first",
         ));

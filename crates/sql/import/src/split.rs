@@ -43,7 +43,7 @@ pub async fn split_files(
     let part_bytes = part_bytes.unwrap_or(u64::MAX);
     for index in 0..import.files.len() {
         let file = &import.files[index];
-        if file.bytes <= part_bytes || file.packing().1.is_some() {
+        if file.bytes <= part_bytes || file.split_compression_extension().1.is_some() {
             continue;
         }
         let (bytes, parts) = (file.bytes, file.bytes.div_ceil(part_bytes));

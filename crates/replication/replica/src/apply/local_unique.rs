@@ -12,7 +12,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ilmenite_alter::schema::spec_of;
+use ilmenite_alter::schema::index_spec;
 use ilmenite_alter::{AlterAction, DdlError, DdlStatement, JobOrigin, JobRequest, JobSettings, TableName};
 use ilmenite_base::{ErrorClass, clock};
 use ilmenite_catalog::{IndexId, IndexInfo, SchemaState, TableId, TableInfo};
@@ -191,7 +191,7 @@ async fn fail_builds(
 
 /// Returns the job that builds the non-unique form of `index`, so that queries keep their access path.
 fn non_unique(table: &TableInfo, index: &IndexInfo, violation: &Violation) -> Option<JobRequest> {
-    let mut spec = spec_of(table, index)?;
+    let mut spec = index_spec(table, index)?;
     spec.unique = false;
     let parts = spec.columns.iter().map(|part| {
         let key = match (&part.expression, part.length) {

@@ -3,7 +3,7 @@
 //! A local index whose name the source takes is renamed. A local index that the statement makes impossible is
 //! dropped.
 
-use ilmenite_alter::schema::{begin_alter, divide};
+use ilmenite_alter::schema::{begin_alter, repartitioned_table};
 use ilmenite_alter::{AlterAction, PartitionChange};
 use ilmenite_catalog::{IndexInfo, Name, SchemaState, TableInfo};
 
@@ -152,8 +152,9 @@ pub(super) fn obstructing(
     change: &PartitionChange,
     other: Option<&TableInfo>,
 ) -> Vec<Name> {
-    let works_with =
-        |kept: Option<&Name>| with_only(table, kept).is_some_and(|table| divide(&table, change, &[]).is_ok());
+    let works_with = |kept: Option<&Name>| {
+        with_only(table, kept).is_some_and(|table| repartitioned_table(&table, change, &[]).is_ok())
+    };
     let obstructs = |index: &&IndexInfo| match other {
         Some(other) => {
             let is_same = |twin: &IndexInfo| {

@@ -16,25 +16,28 @@
 use ilmenite_catalog::{ColumnId, ColumnInfo, IndexId, SchemaState, TableInfo};
 use ilmenite_types::FieldFlags;
 
-use super::clause_order::in_order;
+use super::clause_order::in_mysql_order;
 use super::column::{
-    check_auto_increment, check_column_count, check_generated_key, check_visibility, default_if_required,
+    check_auto_increment, check_column_count, check_generated_key, check_visibility,
+    set_origin_default_if_required,
 };
 use super::column_defaults::{begin_fills, check_defaults};
 use super::expressions::{
-    begin_checks, begin_renames, check_names_read, check_readers, drop_unused, drops_reader_of_renamed,
-    end_checks, end_renames, hide_expressions, settle,
+    add_hidden_columns, begin_checks, begin_renames, check_column_dependencies, check_names_read,
+    complete_action, drop_unused_hidden_columns, drops_reader_of_renamed, end_checks, end_renames,
 };
-use super::foreign_key::{add_foreign_key, implicit_index_changes, last_made_number};
+use super::foreign_key::{add_foreign_key, implicit_index_changes, last_generated_name_number};
 use super::partition::check_action;
 use super::publish::publish_alter;
 use super::resolve::{ActionRejection, ResolvedIds, resolve};
 use super::retained_columns::{abandon_retention, begin_restoring};
-use super::retention::forget_kept;
+use super::retention::discard_retained;
 use super::row_keys::{begin_numbering, change_row_keys, cluster_by};
 use super::subjob::SubJob;
-use super::type_change::{begin_retype, end_retype};
-use super::uncluster::{changes_clustered_key, ends_clustered_key, forget_unmade, make_key_plain};
+use super::type_change::{begin_type_changes, end_type_changes};
+use super::uncluster::{
+    changes_clustered_key, ends_clustered_key, make_key_nonclustered, remove_missing_index_ids,
+};
 use super::{build_index, forbid_nulls, leaves_clustered_key, recompute_key_flags, remove_column};
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
@@ -58,9 +61,9 @@ pub fn begin_alter(
     }
     check_visibility(&preview)?;
     check_generated_key(table, &preview)?;
-    begin_as_they_end(table, &preview, &subjobs);
+    apply_final_types(table, &preview, &subjobs);
     begin_restoring(table, &mut subjobs);
-    check_readers(table, &preview)?;
+    check_column_dependencies(table, &preview)?;
     if drops_reader_of_renamed(table, &preview)? {
         for subjob in &mut subjobs {
             subjob.drops_when_published = true;
@@ -70,10 +73,10 @@ pub fn begin_alter(
     begin_fills(table, &preview, &mut subjobs, zone)?;
     if preview.has_clustered_key() && changes_clustered_key(table, &preview)? {
         table.max_idx_id += 1;
-        make_key_plain(&mut preview, table.max_idx_id);
+        make_key_nonclustered(&mut preview, table.max_idx_id);
     }
     if leaves_clustered_key(table, &preview) {
-        forget_unmade(table, &mut subjobs);
+        remove_missing_index_ids(table, &mut subjobs);
     }
     check_auto_increment(&preview)?;
     let numbered = begin_numbering(table, &mut preview, &mut subjobs)?;
@@ -82,11 +85,11 @@ pub fn begin_alter(
             "change to the clustered primary key of a partitioned table",
         ));
     }
-    let copies = begin_retype(table, &preview, &subjobs, job, zone)?;
+    let shadow_subjobs = begin_type_changes(table, &preview, &subjobs, job, zone)?;
     begin_checks(table, &subjobs);
     begin_renames(table, &preview);
     check_names_read(table, &preview)?;
-    subjobs.extend(copies);
+    subjobs.extend(shadow_subjobs);
     if let Some(id) = numbered {
         cluster_by(&mut preview, id);
         recompute_key_flags(&mut preview);
@@ -103,8 +106,8 @@ pub(super) fn apply_all(
     actions: &[AlterAction],
     job: JobId,
 ) -> Result<(Vec<SubJob>, TableInfo)> {
-    let actions = &in_order(table, actions);
-    forget_kept(table, actions);
+    let actions = &in_mysql_order(table, actions);
+    discard_retained(table, actions);
     let mut preview = table.clone();
     let mut subjobs = Vec::with_capacity(actions.len());
     for (at, action) in actions.iter().enumerate() {
@@ -126,15 +129,15 @@ fn apply(
     later: &[AlterAction],
     job: JobId,
 ) -> Result<SubJob> {
-    let action = &settle(preview, action, later)?;
+    let action = &complete_action(preview, action, later)?;
     if ends_clustered_key(preview, action) {
         table.max_idx_id += 1;
-        make_key_plain(preview, table.max_idx_id);
+        make_key_nonclustered(preview, table.max_idx_id);
     }
     check_action(preview, action)?;
     let subjob = match resolve(preview, action) {
-        Ok(about) => {
-            let mut subjob = SubJob::new(action.clone(), about, None);
+        Ok(ids) => {
+            let mut subjob = SubJob::new(action.clone(), ids, None);
             add_objects(table, preview, &mut subjob, job)?;
             subjob
         }
@@ -167,7 +170,7 @@ pub fn finished_table(table: &TableInfo, leaves_key: bool, subjobs: &[SubJob]) -
 /// Gives each new column its final type from the start, including changes made by later actions (CONVERT TO,
 /// ADD PRIMARY KEY). Unlike existing columns, new columns are never converted, and their indexes are built
 /// with this type.
-fn begin_as_they_end(table: &mut TableInfo, after: &TableInfo, subjobs: &[SubJob]) {
+fn apply_final_types(table: &mut TableInfo, after: &TableInfo, subjobs: &[SubJob]) {
     for column in &mut table.columns {
         let is_added = subjobs
             .iter()
@@ -180,7 +183,7 @@ fn begin_as_they_end(table: &mut TableInfo, after: &TableInfo, subjobs: &[SubJob
         for flag in [FieldFlags::NOT_NULL, FieldFlags::BINARY] {
             ty.flags.set(flag, new.flags.has(flag));
         }
-        default_if_required(column);
+        set_origin_default_if_required(column);
     }
 }
 
@@ -196,7 +199,7 @@ fn add_objects(
         AlterAction::AddIndex(spec) => {
             preview.max_col_id = table.max_col_id;
             let before = preview.columns.len();
-            let spec = hide_expressions(preview, spec, SchemaState::WriteOnly)?;
+            let spec = add_hidden_columns(preview, spec, SchemaState::WriteOnly)?;
             if spec.primary {
                 forbid_nulls(preview, &spec);
             }
@@ -234,7 +237,7 @@ fn add_objects(
                 column.id = table.max_col_id;
             }
             column.state = SchemaState::WriteOnly;
-            default_if_required(&mut column);
+            set_origin_default_if_required(&mut column);
             subjob.column_id = Some(column.id);
             for table in [table, preview] {
                 column.offset = table.columns.len();
@@ -242,8 +245,8 @@ fn add_objects(
             }
         }
         AlterAction::AddForeignKey(spec) => {
-            let mut made = last_made_number(preview);
-            let id = add_foreign_key(preview, spec, SchemaState::WriteOnly, &mut made)?;
+            let mut last_number = last_generated_name_number(preview);
+            let id = add_foreign_key(preview, spec, SchemaState::WriteOnly, &mut last_number)?;
             table.foreign_keys.max_id = id;
             // The job adds the foreign key to the table in a later step. Record the constraint name chosen
             // here, so that the later step uses the same name.
@@ -272,7 +275,7 @@ fn remove_dropped(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<()> {
         }
         remove_column(table, subjob.dropped_column())?;
     }
-    drop_unused(table)
+    drop_unused_hidden_columns(table)
 }
 
 /// Advances the dropped and replaced indexes and columns by one schema state. Returns the state reached, or
@@ -283,14 +286,14 @@ pub fn drop_step(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<Option<Sch
     for column in table.columns.iter_mut().filter(|column| column.is_replaced()) {
         column.state = SchemaState::DeleteOnly;
     }
-    walk_out(table, &indexes, &columns)
+    advance_removal(table, &indexes, &columns)
 }
 
 /// Starts rolling back the changes of `begin_alter`. New indexes go to delete-only, and new constraints are
 /// removed immediately.
 pub fn rollback_alter(table: &mut TableInfo, subjobs: &[SubJob]) {
-    forget_foreign_keys(table, subjobs);
-    end_retype(table);
+    remove_added_foreign_keys(table, subjobs);
+    end_type_changes(table);
     end_checks(table, subjobs);
     abandon_retention(table);
     for index in &mut table.indexes {
@@ -303,13 +306,13 @@ pub fn rollback_alter(table: &mut TableInfo, subjobs: &[SubJob]) {
 /// Advances a rollback by moving the added indexes and columns one schema state closer to removal. Returns
 /// the state reached, or `None` if nothing is left.
 pub fn rollback_step(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<Option<SchemaState>> {
-    forget_foreign_keys(table, subjobs);
-    end_retype(table);
+    remove_added_foreign_keys(table, subjobs);
+    end_type_changes(table);
     end_checks(table, subjobs);
     abandon_retention(table);
     let indexes: Vec<IndexId> = subjobs.iter().filter_map(SubJob::added_index).collect();
     let columns: Vec<ColumnId> = subjobs.iter().filter_map(SubJob::added_column).collect();
-    let reached = walk_out(table, &indexes, &columns)?;
+    let reached = advance_removal(table, &indexes, &columns)?;
     // Keep the pending names of renamed columns until the rollback ends, because the expressions that the job
     // added refer to the columns by those names until the expressions are removed.
     if matches!(reached, None | Some(SchemaState::None)) {
@@ -319,7 +322,7 @@ pub fn rollback_step(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<Option
     Ok(reached)
 }
 
-fn forget_foreign_keys(table: &mut TableInfo, subjobs: &[SubJob]) {
+fn remove_added_foreign_keys(table: &mut TableInfo, subjobs: &[SubJob]) {
     let added = |id: i64| {
         subjobs
             .iter()
@@ -328,7 +331,11 @@ fn forget_foreign_keys(table: &mut TableInfo, subjobs: &[SubJob]) {
     table.foreign_keys.own.retain(|key| !added(key.id));
 }
 
-fn walk_out(table: &mut TableInfo, indexes: &[IndexId], columns: &[ColumnId]) -> Result<Option<SchemaState>> {
+fn advance_removal(
+    table: &mut TableInfo,
+    indexes: &[IndexId],
+    columns: &[ColumnId],
+) -> Result<Option<SchemaState>> {
     use SchemaState as S;
     let mut reached = None;
     for index in table.indexes.iter_mut().filter(|i| indexes.contains(&i.id)) {
@@ -342,7 +349,7 @@ fn walk_out(table: &mut TableInfo, indexes: &[IndexId], columns: &[ColumnId]) ->
     }
     if matches!(reached, None | Some(S::None)) {
         table.indexes.retain(|i| !indexes.contains(&i.id));
-        drop_unused(table)?;
+        drop_unused_hidden_columns(table)?;
         for id in columns {
             if table.column_by_id(*id).is_some() {
                 remove_column(table, Some(*id))?;

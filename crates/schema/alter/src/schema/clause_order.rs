@@ -6,8 +6,8 @@
 use ilmenite_catalog::{IndexInfo, Name, TableInfo};
 
 use super::index::PRIMARY;
-use super::uncluster::make_key_plain;
-use super::undo::spec_of;
+use super::uncluster::make_key_nonclustered;
+use super::undo::index_spec;
 use crate::statement::AlterAction;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,7 +43,7 @@ fn phase(action: &AlterAction) -> Phase {
 }
 
 /// Sorts the actions of an ALTER TABLE so that applying them one by one gives the same result as MySQL.
-pub(super) fn in_order(table: &TableInfo, actions: &[AlterAction]) -> Vec<AlterAction> {
+pub(super) fn in_mysql_order(table: &TableInfo, actions: &[AlterAction]) -> Vec<AlterAction> {
     let changes_columns = |action: &&AlterAction| {
         use AlterAction as A;
         matches!(
@@ -51,12 +51,12 @@ pub(super) fn in_order(table: &TableInfo, actions: &[AlterAction]) -> Vec<AlterA
             A::AddColumn { .. } | A::ModifyColumn { .. } | A::RenameColumn { .. }
         )
     };
-    let several = actions.iter().filter(changes_columns).count() > 1;
+    let changes_several_columns = actions.iter().filter(changes_columns).count() > 1;
     let mut phased = Vec::with_capacity(actions.len());
     for (at, action) in actions.iter().enumerate() {
         let mut action = action.clone();
         if let AlterAction::ModifyColumn { column, position, .. } = &mut action
-            && several
+            && changes_several_columns
             && position.is_some()
         {
             let moved = AlterAction::ModifyColumn {
@@ -78,7 +78,7 @@ pub(super) fn in_order(table: &TableInfo, actions: &[AlterAction]) -> Vec<AlterA
 
 /// If the action is a rename, returns whether it renames an index (rather than a column), the old name and
 /// the new name.
-fn renaming(action: &AlterAction) -> Option<(bool, &Name, &Name)> {
+fn as_rename(action: &AlterAction) -> Option<(bool, &Name, &Name)> {
     match action {
         AlterAction::RenameColumn { from, to } => Some((false, from, to)),
         AlterAction::ModifyColumn { name, column, .. } if name.lower != column.name.lower => {
@@ -93,9 +93,9 @@ fn renaming(action: &AlterAction) -> Option<(bool, &Name, &Name)> {
 /// `RENAME INDEX a TO b, RENAME INDEX b TO a`. Returns the action that renames the object from the temporary
 /// name to the final one.
 fn rename_temporarily(action: &mut AlterAction, at: usize, later: &[AlterAction]) -> Option<AlterAction> {
-    let (is_index, _, to) = renaming(action)?;
-    let mut later = later.iter().filter_map(renaming);
-    if !later.any(|(of_index, freed, _)| of_index == is_index && freed.lower == to.lower) {
+    let (is_index, _, to) = as_rename(action)?;
+    let mut later = later.iter().filter_map(as_rename);
+    if !later.any(|(renames_index, freed, _)| renames_index == is_index && freed.lower == to.lower) {
         return None;
     }
     let (from, to) = (Name::new(format!("_$renamed_{at}")), to.clone());
@@ -134,17 +134,17 @@ fn indexes_of_replaced_columns(table: &TableInfo, actions: &[AlterAction]) -> Ve
     // An integer clustered primary key is not in the list of indexes, so convert it to an ordinary index
     // first.
     let mut table = table.clone();
-    make_key_plain(&mut table, 0);
+    make_key_nonclustered(&mut table, 0);
     let mut rebuilds = Vec::new();
     for index in table.indexes.iter().filter(|index| !is_dropped(index)) {
         let moves = index.columns.iter().any(|part| is_replaced(&part.name));
-        let Some(mut spec) = spec_of(&table, index).filter(|_| moves) else {
+        let Some(mut spec) = index_spec(&table, index).filter(|_| moves) else {
             continue;
         };
         for part in &mut spec.columns {
-            let mut renames = actions.iter().filter_map(renaming);
+            let mut renames = actions.iter().filter_map(as_rename);
             if let Some((_, _, to)) =
-                renames.find(|(of_index, from, _)| !of_index && from.lower == part.column.lower)
+                renames.find(|(renames_index, from, _)| !renames_index && from.lower == part.column.lower)
             {
                 part.column = to.clone();
             }

@@ -13,7 +13,7 @@ use super::expressions::condition_reads;
 use super::publish::make_write_only;
 use super::recompute_key_flags;
 use super::subjob::SubJob;
-use super::type_change::converted;
+use super::type_change::conversion_expression;
 use crate::error::{DdlError, Result};
 
 /// Makes the members that the type `new` appends to an ENUM or SET readable, without publishing them.
@@ -79,7 +79,7 @@ pub fn with_replaced_objects(
         if let Some(new) = new
             && (is_in_foreign_key(before, old)
                 || is_in_foreign_key(after, new)
-                || !can_follow(after, &column, new)?)
+                || !can_maintain_replaced(after, &column, new)?)
         {
             return Ok(None);
         }
@@ -109,8 +109,8 @@ fn replaced_column(old: &ColumnInfo, new: Option<&ColumnInfo>, offset: usize, zo
         _ if old.is_generated() => Some(ColumnTransition::ReplacedGenerated),
         Some(new) => Some(ColumnTransition::Replaced(Box::new(ColumnReplacement {
             new_column: new.id,
-            forward: converted(old, &new.field_type, zone),
-            backward: converted(new, &old.field_type, zone),
+            forward: conversion_expression(old, &new.field_type, zone),
+            backward: conversion_expression(new, &old.field_type, zone),
         }))),
         None => None,
     };
@@ -156,7 +156,7 @@ fn is_in_foreign_key(table: &TableInfo, column: &ColumnInfo) -> bool {
 }
 
 /// Returns whether writers can compute the replaced column `old` for the writes that both definitions accept.
-fn can_follow(after: &TableInfo, old: &ColumnInfo, new: &ColumnInfo) -> Result<bool> {
+fn can_maintain_replaced(after: &TableInfo, old: &ColumnInfo, new: &ColumnInfo) -> Result<bool> {
     if old.is_generated() || new.is_generated() {
         return Ok(old.is_generated() && new.is_generated());
     }

@@ -132,18 +132,18 @@ pub(super) fn place_column(table: &mut TableInfo, id: i64, position: Option<&Col
     })
 }
 
-pub(super) fn find_public<'t>(table: &'t TableInfo, name: &Name, place: &str) -> Result<&'t ColumnInfo> {
+pub(super) fn find_public<'t>(table: &'t TableInfo, name: &Name, clause: &str) -> Result<&'t ColumnInfo> {
     table
         .public_columns()
         .find(|c| c.name.lower == name.lower)
         .ok_or_else(|| DdlError::UnknownColumn {
             column: name.original.clone(),
-            place: place.to_owned(),
+            place: clause.to_owned(),
         })
 }
 
 /// Gives a new NOT NULL column without a default the type's implicit default as its value in existing rows.
-pub(super) fn default_if_required(column: &mut ColumnInfo) {
+pub(super) fn set_origin_default_if_required(column: &mut ColumnInfo) {
     if column.origin_default.is_none() && column.field_type.is_not_null() && !column.is_generated() {
         column.origin_default = implicit_default(&column.field_type);
     }
@@ -152,6 +152,6 @@ pub(super) fn default_if_required(column: &mut ColumnInfo) {
 /// Returns whether the column holds character data (a string, ENUM or SET with a non-binary collation).
 pub(super) fn is_text(column: &ColumnInfo) -> bool {
     let ty = &column.field_type;
-    let texts = ty.is_string() || matches!(ty.tp, TypeCode::Enum | TypeCode::Set);
-    texts && !ty.collation.is_binary()
+    let holds_text = ty.is_string() || matches!(ty.tp, TypeCode::Enum | TypeCode::Set);
+    holds_text && !ty.collation.is_binary()
 }

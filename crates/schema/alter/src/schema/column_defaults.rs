@@ -38,14 +38,19 @@ pub(super) fn check_defaults(before: &TableInfo, after: &TableInfo) -> Result<()
             .column_by_id(column.id)
             .filter(|old| old.is_shown() && old.default == column.default)
         {
-            for at in compile(before, old)?.into_iter().flat_map(|made| made.reads) {
+            for at in compile(before, old)?
+                .into_iter()
+                .flat_map(|compiled| compiled.reads)
+            {
                 let read = &before.columns[at];
                 if after.column(&read.name.lower).is_none_or(|now| now.id != read.id) {
                     return Err(Error::column_has_default_dependency(&read.name, &after.name).into());
                 }
             }
         }
-        let reads = compile(after, column)?.map(|made| made.reads).unwrap_or_default();
+        let reads = compile(after, column)?
+            .map(|compiled| compiled.reads)
+            .unwrap_or_default();
         let is_computed = |read: &ColumnInfo| read.is_generated() || default_text(read).is_some();
         if reads
             .iter()
@@ -82,13 +87,13 @@ pub(super) fn begin_fills(
         // enforces the rule, because it fails for the first row.
         let ty = &new.field_type;
         let lacks_value = lacks_default(new) || (ty.is_geometry() && ty.is_not_null() && !new.is_generated());
-        let (expression, reads) = match compile(after, new)?.filter(|made| !made.reads.is_empty()) {
+        let (expression, reads) = match compile(after, new)?.filter(|compiled| !compiled.reads.is_empty()) {
             _ if lacks_value => ("NULL", Vec::new()),
-            Some(made) => {
-                check_fill(after, new, &made, zone)?;
+            Some(compiled) => {
+                check_fill(after, new, &compiled, zone)?;
                 (
                     new.default.as_deref().unwrap_or_default(),
-                    Vec::from_iter(names_read(&after.columns, &made)),
+                    Vec::from_iter(names_read(&after.columns, &compiled)),
                 )
             }
             None => continue,
@@ -108,15 +113,17 @@ pub(super) fn begin_fills(
 
 /// Rejects a DEFAULT whose value for an existing row would depend on the session. Generated columns are
 /// computed without a session, in UTC.
-fn check_fill(table: &TableInfo, column: &ColumnInfo, made: &TableExpr, zone: &str) -> Result<()> {
-    if made.expr.is_volatile() {
+fn check_fill(table: &TableInfo, column: &ColumnInfo, compiled: &TableExpr, zone: &str) -> Result<()> {
+    if compiled.expr.is_volatile() {
         return Err(Error::unsafe_system_function().into());
     }
     let is_timestamp = |at: &usize| table.columns[*at].field_type.tp == TypeCode::Timestamp;
-    let (reads_timestamp, writes_timestamp) =
-        (made.reads.iter().any(is_timestamp), is_timestamp(&column.offset));
-    let is_copy = made.is_column() && reads_timestamp == writes_timestamp;
-    let problem = match made.expr.depends_on_session(&[]) {
+    let (reads_timestamp, writes_timestamp) = (
+        compiled.reads.iter().any(is_timestamp),
+        is_timestamp(&column.offset),
+    );
+    let is_copy = compiled.is_column() && reads_timestamp == writes_timestamp;
+    let problem = match compiled.expr.depends_on_session(&[]) {
         Some(function) => {
             format!("calls {function}: add the column, update the rows, and then set the DEFAULT")
         }

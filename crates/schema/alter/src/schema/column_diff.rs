@@ -17,10 +17,10 @@ pub(super) struct ColumnDiff<'t> {
     pub old: ColumnInfo,
     pub new: &'t ColumnInfo,
     /// Whether existing rows must be validated, because some old values may not fit the new type.
-    pub looks: bool,
+    pub needs_validation: bool,
     /// Whether the new values must be written to a hidden replacement (shadow) column, because they are
     /// encoded differently in rows or index keys, or must be recomputed.
-    pub copies: bool,
+    pub needs_shadow: bool,
 }
 
 pub(super) struct TableColumnDiff<'t> {
@@ -37,9 +37,9 @@ pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<Ta
     let pairs: Vec<_> = after
         .columns
         .iter()
-        .filter_map(|new| Some((known(before, new)?, new)))
+        .filter_map(|new| Some((public_predecessor(before, new)?, new)))
         .collect();
-    let differing = differing(&pairs);
+    let differing = differing_columns(&pairs);
     let read = &names_read(before)? | &names_read(after)?;
     let leaves_key = leaves_clustered_key(before, after);
     let handle = handle_layout(before)?;
@@ -48,29 +48,33 @@ pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<Ta
         let mut parts = before.indexes.iter().flat_map(|index| &index.columns);
         let is_indexed = parts.any(|part| part.offset == old.offset);
         let is_read = read.contains(&old.name.lower);
-        let is_kept = is_indexed || is_read;
+        let has_dependents = is_indexed || is_read;
         // A virtual column takes its new type immediately, unless it is indexed or another expression depends
         // on it.
-        if new.is_virtual() && !is_kept {
+        if new.is_virtual() && !has_dependents {
             continue;
         }
-        let (o, n) = (&old.field_type, &new.field_type);
-        let (was, is) = (ColumnCodec::new(o)?, ColumnCodec::new(n)?);
+        let (old_type, new_type) = (&old.field_type, &new.field_type);
+        let (old_codec, new_codec) = (ColumnCodec::new(old_type)?, ColumnCodec::new(new_type)?);
         // An integer primary key that serves as the row handle needs no rewrite for another integer type. It
         // is stored in the row key rather than in the row value, with the same bits whether signed or
         // unsigned.
-        let is_key = before.handle_column().is_some_and(|key| key.id == old.id) && n.is_integer();
-        let rewrites = !is_key && (!keeps_values(o, n) || !is.has_cells_of(&was));
-        let looks = (n.is_not_null() && !o.is_not_null()) || !n.holds_all_of(o);
+        let is_key = before.handle_column().is_some_and(|key| key.id == old.id) && new_type.is_integer();
+        let rewrites = !is_key && (!keeps_values(old_type, new_type) || !new_codec.has_cells_of(&old_codec));
+        let needs_validation =
+            (new_type.is_not_null() && !old_type.is_not_null()) || !new_type.holds_all_of(old_type);
         let differs = differing.contains(&new.name.lower);
         changes.push(ColumnDiff {
-            looks,
-            copies: rewrites
+            needs_validation,
+            needs_shadow: rewrites
                 || before.restored_from(old.id).is_some()
                 || changes_key_prefix(before, after, old)
-                || (is_indexed && !is.has_keys_of(&was))
-                || (differs && (is_read || new.is_generated() || (is_indexed && !are_values_alike(o, n))))
-                || (looks && new.is_virtual())
+                || (is_indexed && !new_codec.has_keys_of(&old_codec))
+                || (differs
+                    && (is_read
+                        || new.is_generated()
+                        || (is_indexed && !are_values_alike(old_type, new_type))))
+                || (needs_validation && new.is_virtual())
                 || (leaves_key && is_in_handle(&handle, old)?),
             old: old.clone(),
             new,
@@ -101,13 +105,13 @@ fn changes_key_prefix(before: &TableInfo, after: &TableInfo, column: &ColumnInfo
 /// Returns the columns whose values the change rounds, truncates or replaces without an error.
 pub fn lossy_columns<'t>(before: &TableInfo, after: &'t TableInfo) -> Vec<&'t ColumnInfo> {
     let is_lossy = |new: &&ColumnInfo| {
-        let old = known(before, new).filter(|old| !old.is_generated());
-        old.is_some_and(|old| new.is_generated() || rounds(&old.field_type, &new.field_type))
+        let old = public_predecessor(before, new).filter(|old| !old.is_generated());
+        old.is_some_and(|old| new.is_generated() || loses_precision(&old.field_type, &new.field_type))
     };
     after.public_columns().filter(is_lossy).collect()
 }
 
-fn rounds(old: &FieldType, new: &FieldType) -> bool {
+fn loses_precision(old: &FieldType, new: &FieldType) -> bool {
     use TypeCode as T;
     // The number of digits after the decimal point, or `None` if it is not fixed.
     let scale = |ty: &FieldType| match ty.tp {
@@ -133,7 +137,7 @@ fn rounds(old: &FieldType, new: &FieldType) -> bool {
     loses_part || (has_digits && scale(new).is_some_and(|new| scale(old).is_none_or(|old| old > new)))
 }
 
-fn known<'t>(before: &'t TableInfo, new: &ColumnInfo) -> Option<&'t ColumnInfo> {
+fn public_predecessor<'t>(before: &'t TableInfo, new: &ColumnInfo) -> Option<&'t ColumnInfo> {
     let old = before.column_by_id(new.id);
     old.filter(|old| old.state == SchemaState::Public)
 }
@@ -156,21 +160,21 @@ fn names_read(table: &TableInfo) -> Result<BTreeSet<String>> {
 /// Returns the names of the columns that may evaluate differently after the change: columns whose new type
 /// behaves differently in expressions, generated columns with a new expression or a wider type, and all
 /// columns computed from these.
-fn differing(pairs: &[(&ColumnInfo, &ColumnInfo)]) -> BTreeSet<String> {
+fn differing_columns(pairs: &[(&ColumnInfo, &ColumnInfo)]) -> BTreeSet<String> {
     let mut differing = BTreeSet::new();
     loop {
-        let known = differing.len();
+        let previous_count = differing.len();
         for (old, new) in pairs {
-            let differs = !is_read_alike(&old.field_type, &new.field_type)
+            let differs = !evaluates_alike(&old.field_type, &new.field_type)
                 || (new.is_generated() && old.generated.expression != new.generated.expression)
-                || (new.is_generated() && admits_more(&old.field_type, &new.field_type))
+                || (new.is_generated() && accepts_more_values(&old.field_type, &new.field_type))
                 || (new.is_generated() && old.field_type.rounds_differently(&new.field_type))
                 || new.generated.reads.keys().any(|name| differing.contains(name));
             if differs {
                 differing.insert(new.name.lower.clone());
             }
         }
-        if differing.len() == known {
+        if differing.len() == previous_count {
             return differing;
         }
     }
@@ -178,12 +182,12 @@ fn differing(pairs: &[(&ColumnInfo, &ColumnInfo)]) -> BTreeSet<String> {
 
 /// Returns whether a generated column's new type accepts values that its old type clipped, so that
 /// recomputing the column may give different values.
-fn admits_more(old: &FieldType, new: &FieldType) -> bool {
+fn accepts_more_values(old: &FieldType, new: &FieldType) -> bool {
     !old.holds_all_of(new) || (old.is_not_null() && !new.is_not_null())
 }
 
 /// Returns whether expressions give the same result for a value under both types.
-pub(super) fn is_read_alike(old: &FieldType, new: &FieldType) -> bool {
+pub(super) fn evaluates_alike(old: &FieldType, new: &FieldType) -> bool {
     // A ZEROFILL or BIT value is padded to the column's width when it is converted to a string, so a change
     // of width changes the results of expressions.
     let width =
@@ -215,8 +219,8 @@ pub(super) fn keeps_values(old: &FieldType, new: &FieldType) -> bool {
     if old.is_string() && new.is_string() {
         // Changing a string type can alter values that fit, because BINARY(n) pads values to n bytes and
         // CHAR(n) strips trailing spaces.
-        let is_filled = new.is_binary_string() && old.flen != new.flen;
-        return new.tp != TypeCode::String || (old.tp == new.tp && !is_filled);
+        let is_padded = new.is_binary_string() && old.flen != new.flen;
+        return new.tp != TypeCode::String || (old.tp == new.tp && !is_padded);
     }
     match (&old.elems, &new.elems) {
         _ if old.tp != new.tp => false,

@@ -6,11 +6,13 @@ use ilmenite_types::FieldFlags;
 
 use super::column::{check_auto_increment, check_column, check_column_count, check_visibility};
 use super::column_defaults::check_defaults;
-use super::expressions::{check_readers, define_check, define_column, hide_expressions, put_check};
-use super::foreign_key::{add_foreign_key, with_needed_keys};
+use super::expressions::{
+    add_hidden_columns, check_column_dependencies, define_check, define_column, put_check,
+};
+use super::foreign_key::{add_foreign_key, with_implicit_indexes};
 use super::index::GLOBAL_AND_CLUSTERED;
 use super::partition::name_key_columns;
-use super::row_keys::forget_row_keys;
+use super::row_keys::reset_row_keys;
 use super::{build_index, check_table_name, forbid_nulls, recompute_key_flags};
 use crate::error::{CommentedObject, DdlError, Result};
 use crate::statement::CreateTable;
@@ -19,12 +21,12 @@ const MAX_TABLE_COMMENT_CHARS: usize = 2048;
 
 /// Builds the table that the statement describes, in public state and with id 0.
 pub fn build_table(create: &CreateTable) -> Result<TableInfo> {
-    let given = &create.table;
-    let indexes = with_needed_keys(&create.indexes, &create.foreign_keys);
-    check_table_name(&given.name.original)?;
-    check_column_count(given.columns.len())?;
-    if given.comment.chars().count() > MAX_TABLE_COMMENT_CHARS {
-        let name = given.name.original.clone();
+    let definition = &create.table;
+    let indexes = with_implicit_indexes(&create.indexes, &create.foreign_keys);
+    check_table_name(&definition.name.original)?;
+    check_column_count(definition.columns.len())?;
+    if definition.comment.chars().count() > MAX_TABLE_COMMENT_CHARS {
+        let name = definition.name.original.clone();
         return Err(DdlError::CommentTooLong {
             what: CommentedObject::Table,
             name,
@@ -34,7 +36,7 @@ pub fn build_table(create: &CreateTable) -> Result<TableInfo> {
     let mut table = TableInfo {
         id: 0,
         state: SchemaState::Public,
-        ..given.clone()
+        ..definition.clone()
     };
     table.indexes = Vec::with_capacity(indexes.len());
     table.pk_is_handle = false;
@@ -73,26 +75,26 @@ pub fn build_table(create: &CreateTable) -> Result<TableInfo> {
     order.sort_by_key(|&i| (!indexes[i].primary, indexes[i].name.is_none()));
     let mut built: Vec<(usize, IndexInfo)> = Vec::new();
     for position in order {
-        let spec = hide_expressions(&mut table, &indexes[position], SchemaState::Public)?;
+        let spec = add_hidden_columns(&mut table, &indexes[position], SchemaState::Public)?;
         let index = build_index(&table, &spec, SchemaState::Public)?;
         table.indexes.push(index.clone());
         built.push((position, index));
     }
     built.sort_by_key(|(position, index)| (!index.primary, *position));
     table.indexes = built.into_iter().map(|(_, index)| index).collect();
-    cluster(&mut table, create.clustered)?;
+    choose_row_handle(&mut table, create.clustered)?;
     for (i, index) in table.indexes.iter_mut().enumerate() {
         index.id = i as i64 + 1;
     }
     table.max_idx_id = table.indexes.len() as i64;
     recompute_key_flags(&mut table);
     check_auto_increment(&table)?;
-    check_readers(&table, &table)?;
+    check_column_dependencies(&table, &table)?;
     check_defaults(&table, &table)?;
     check_visibility(&table)?;
-    let mut made = 0;
+    let mut last_number = 0;
     for spec in &create.foreign_keys {
-        add_foreign_key(&mut table, spec, SchemaState::Public, &mut made)?;
+        add_foreign_key(&mut table, spec, SchemaState::Public, &mut last_number)?;
     }
     name_key_columns(&mut table)?;
     ilmenite_table::check_partitions(&table)?;
@@ -101,7 +103,7 @@ pub fn build_table(create: &CreateTable) -> Result<TableInfo> {
 
 /// Chooses the row handle: an integer primary key, the encoded primary key columns (a common handle), or a
 /// hidden row id.
-pub(super) fn cluster(table: &mut TableInfo, clustered: Option<bool>) -> Result<()> {
+pub(super) fn choose_row_handle(table: &mut TableInfo, clustered: Option<bool>) -> Result<()> {
     let Some(at) = table.indexes.iter().position(|i| i.primary) else {
         return Ok(());
     };
@@ -160,7 +162,7 @@ pub fn copy_table(like: &TableInfo, name: &Name) -> Result<TableInfo> {
         .indexes
         .iter_mut()
         .for_each(|index| index.reset_entry_rules());
-    forget_row_keys(&mut table);
+    reset_row_keys(&mut table);
     // The copy keeps the column and index ids, and the values that rows read for columns that they do not
     // store (`origin_default`). EXCHANGE PARTITION between the two tables then needs no data conversion.
     // CHECK constraints are renamed after the new table.

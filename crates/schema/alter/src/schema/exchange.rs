@@ -10,14 +10,14 @@ use ilmenite_error::Error;
 use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
 
 use super::remove_column;
-use super::uncluster::make_key_plain;
-use super::undo::spec_of;
+use super::uncluster::make_key_nonclustered;
+use super::undo::index_spec;
 use crate::error::Result;
 use crate::statement::IndexSpec;
 
 /// Checks that both tables have the same definition, and returns the position of the partition.
 pub fn check_exchange(table: &TableInfo, partition: &Name, other: &TableInfo) -> Result<usize> {
-    let of = table.partition.as_ref().ok_or_else(Error::not_partitioned)?;
+    let partitioning = table.partition.as_ref().ok_or_else(Error::not_partitioned)?;
     if other.partition.is_some() {
         return Err(Error::exchange_with_partitioned(&other.name).into());
     }
@@ -31,7 +31,7 @@ pub fn check_exchange(table: &TableInfo, partition: &Name, other: &TableInfo) ->
         return Err(Error::exchange_of_other(format!("global index: {}", index.name)).into());
     }
     let unknown = || Error::unknown_partition(partition, &table.name);
-    let at = of.find(&partition.original).ok_or_else(unknown)?;
+    let at = partitioning.find(&partition.original).ok_or_else(unknown)?;
     let conditions = |table: &TableInfo| -> BTreeSet<String> {
         let checks = table.checks.list.iter().filter(|check| check.enforced);
         checks.map(|check| check.condition.clone()).collect()
@@ -66,9 +66,9 @@ fn column_definition(column: &ColumnInfo) -> (&str, FieldType, &GeneratedColumnI
 /// Returns the index definitions by name, without the attributes that depend only on the table's history.
 fn key_definitions(table: &TableInfo) -> BTreeMap<String, Option<IndexSpec>> {
     let mut table = table.clone();
-    make_key_plain(&mut table, 0);
+    make_key_nonclustered(&mut table, 0);
     let definition = |index: &IndexInfo| {
-        let mut spec = spec_of(&table, index)?;
+        let mut spec = index_spec(&table, index)?;
         (spec.name, spec.comment, spec.invisible, spec.implicit) = (None, String::new(), false, false);
         spec.using_btree = false;
         for part in &mut spec.columns {

@@ -11,7 +11,7 @@ use ilmenite_error::Error;
 use ilmenite_table::{ExprOwner, TableExpr, newest_column};
 use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
-use super::foreign_key::made_number;
+use super::foreign_key::generated_name_number;
 use super::index::index_name;
 use super::subjob::SubJob;
 use super::{check_name_length, reorder_columns};
@@ -24,7 +24,11 @@ const MAX_PART_BYTES: i64 = 65_535;
 
 /// Completes an ALTER TABLE action: resolves the columns that its expressions read, and generates omitted
 /// names. `later` holds the statement's remaining actions.
-pub(super) fn settle(table: &TableInfo, action: &AlterAction, later: &[AlterAction]) -> Result<AlterAction> {
+pub(super) fn complete_action(
+    table: &TableInfo,
+    action: &AlterAction,
+    later: &[AlterAction],
+) -> Result<AlterAction> {
     let mut action = action.clone();
     match &mut action {
         AlterAction::AddColumn { column, .. } | AlterAction::ModifyColumn { column, .. }
@@ -75,23 +79,23 @@ fn final_columns(table: &TableInfo, remaining: &[AlterAction]) -> Vec<ColumnInfo
 pub(super) fn define_column(table: &TableInfo, column: &mut ColumnInfo) -> Result<()> {
     if column.is_generated() {
         let owner = ExprOwner::Column(&column.name.original);
-        let made = TableExpr::define(table, &column.generated.expression, owner)?;
-        column.generated.reads = names_read(&table.columns, &made)
+        let compiled = TableExpr::define(table, &column.generated.expression, owner)?;
+        column.generated.reads = names_read(&table.columns, &compiled)
             .map(|name| (name, GoSetMember {}))
             .collect();
     }
     Ok(())
 }
 
-pub(super) fn names_read(columns: &[ColumnInfo], made: &TableExpr) -> impl Iterator<Item = String> {
-    made.reads.iter().map(|at| columns[*at].name.lower.clone())
+pub(super) fn names_read(columns: &[ColumnInfo], compiled: &TableExpr) -> impl Iterator<Item = String> {
+    compiled.reads.iter().map(|at| columns[*at].name.lower.clone())
 }
 
 /// Validates a CHECK constraint, records the columns that it reads, and generates a name if it has none.
 pub(super) fn define_check(table: &TableInfo, check: &mut CheckInfo) -> Result<()> {
     if check.name.original.is_empty() {
         let others = table.checks.list.iter();
-        let numbers = others.filter_map(|other| made_number(&table.name, "chk", &other.name));
+        let numbers = others.filter_map(|other| generated_name_number(&table.name, "chk", &other.name));
         // If the suffix of generated constraint names has reached the maximum integer, it is reused, and the
         // name is later rejected as a duplicate.
         let number = numbers.max().unwrap_or(0).saturating_add(1);
@@ -102,11 +106,11 @@ pub(super) fn define_check(table: &TableInfo, check: &mut CheckInfo) -> Result<(
     if table.checks.find(&name).is_some() {
         return Err(Error::duplicate_check_name(name).into());
     }
-    let made = TableExpr::define(table, &check.condition, ExprOwner::Check(&name))?;
-    if !made.expr.is_condition() {
+    let compiled = TableExpr::define(table, &check.condition, ExprOwner::Check(&name))?;
+    if !compiled.expr.is_condition() {
         return Err(Error::check_is_no_condition(name).into());
     }
-    let columns: Vec<Name> = made
+    let columns: Vec<Name> = compiled
         .reads
         .iter()
         .map(|at| table.columns[*at].name.clone())
@@ -147,7 +151,7 @@ fn drop_constraint(table: &TableInfo, name: &Name) -> Result<AlterAction> {
 
 /// Adds a hidden generated column in `state` for each index part that is an expression. Returns the index
 /// specification with those parts referring to the hidden columns.
-pub(super) fn hide_expressions(
+pub(super) fn add_hidden_columns(
     table: &mut TableInfo,
     spec: &IndexSpec,
     state: SchemaState,
@@ -164,8 +168,8 @@ pub(super) fn hide_expressions(
         let Some(expression) = part.expression.take() else {
             continue;
         };
-        let made = TableExpr::define(table, &expression, ExprOwner::Index(&name.original))?;
-        if made.is_column() {
+        let compiled = TableExpr::define(table, &expression, ExprOwner::Index(&name.original))?;
+        if compiled.is_column() {
             return Err(Error::index_expression_is_column().into());
         }
         // The hidden column's name is derived from the index name. It may already be in use, because an
@@ -179,7 +183,7 @@ pub(super) fn hide_expressions(
             id: table.max_col_id,
             name: Name::new(hidden),
             offset: table.columns.len(),
-            field_type: part_type(&made)?,
+            field_type: part_type(&compiled)?,
             state,
             default: None,
             default_is_expr: false,
@@ -191,7 +195,7 @@ pub(super) fn hide_expressions(
             first_id: None,
             invisible: false,
             generated: GeneratedColumnInfo {
-                reads: names_read(&table.columns, &made)
+                reads: names_read(&table.columns, &compiled)
                     .map(|name| (name, GoSetMember {}))
                     .collect(),
                 expression,
@@ -216,19 +220,23 @@ pub(super) fn retype_hidden_columns(table: &mut TableInfo, changed: &[String]) -
         if !column.generated.hidden || !reads_changed {
             continue;
         }
-        // An expression that refers to a dropped column is reported later by `check_readers`.
-        if let Ok(made) = TableExpr::new(table, &column.generated.expression, ExprOwner::Index("")) {
-            table.columns[at].field_type = part_type(&made)?;
+        // An expression that refers to a dropped column is reported later by `check_column_dependencies`.
+        if let Ok(compiled) = TableExpr::new(table, &column.generated.expression, ExprOwner::Index("")) {
+            table.columns[at].field_type = part_type(&compiled)?;
         }
     }
     Ok(())
 }
 
 /// Returns the type of the hidden column that holds the values of an index expression.
-fn part_type(made: &TableExpr) -> Result<FieldType> {
-    let mut ty = made.array.as_ref().unwrap_or(made.expr.field_type()).clone();
-    let kept = ty.flags.0 & (FieldFlags::UNSIGNED | FieldFlags::BINARY);
-    ty.flags = FieldFlags(kept);
+fn part_type(compiled: &TableExpr) -> Result<FieldType> {
+    let mut ty = compiled
+        .array
+        .as_ref()
+        .unwrap_or(compiled.expr.field_type())
+        .clone();
+    let retained_flags = ty.flags.0 & (FieldFlags::UNSIGNED | FieldFlags::BINARY);
+    ty.flags = FieldFlags(retained_flags);
     match ty.tp {
         _ if ty.is_geometry() => return Err(Error::spatial_functional_index().into()),
         TypeCode::Json => return Err(Error::index_on_json_expression().into()),
@@ -244,7 +252,7 @@ fn part_type(made: &TableExpr) -> Result<FieldType> {
 }
 
 /// Removes the hidden columns that no index uses any longer.
-pub(super) fn drop_unused(table: &mut TableInfo) -> Result<()> {
+pub(super) fn drop_unused_hidden_columns(table: &mut TableInfo) -> Result<()> {
     let parts = table.indexes.iter().flat_map(|index| &index.columns);
     let used: Vec<usize> = parts.map(|part| part.offset).collect();
     let unused = |column: &ColumnInfo| column.generated.hidden && !used.contains(&column.offset);
@@ -259,8 +267,8 @@ pub(super) fn condition_reads(table: &TableInfo, index: &IndexInfo) -> Result<im
     let names = match &index.condition[..] {
         "" => Vec::new(),
         condition => {
-            let made = TableExpr::new(table, condition, ExprOwner::Index(&index.name.original))?;
-            names_read(&table.columns, &made).collect()
+            let compiled = TableExpr::new(table, condition, ExprOwner::Index(&index.name.original))?;
+            names_read(&table.columns, &compiled).collect()
         }
     };
     Ok(names.into_iter())
@@ -269,11 +277,11 @@ pub(super) fn condition_reads(table: &TableInfo, index: &IndexInfo) -> Result<im
 /// Returns whether an ALTER TABLE renames a column and also drops a generated column or partial index that
 /// reads the column by its old name.
 pub(super) fn drops_reader_of_renamed(before: &TableInfo, after: &TableInfo) -> Result<bool> {
-    let leaving = before
+    let dropped = before
         .columns
         .iter()
         .filter(|column| after.column_by_id(column.id).is_none());
-    let mut read: Vec<String> = leaving
+    let mut read: Vec<String> = dropped
         .flat_map(|column| column.generated.reads.keys().cloned())
         .collect();
     for index in before
@@ -293,23 +301,23 @@ pub(super) fn drops_reader_of_renamed(before: &TableInfo, after: &TableInfo) -> 
 
 /// Checks that every column read by a generated column, CHECK constraint or index expression still exists
 /// under the same name, and that generated columns read only permitted columns.
-pub(super) fn check_readers(before: &TableInfo, after: &TableInfo) -> Result<()> {
+pub(super) fn check_column_dependencies(before: &TableInfo, after: &TableInfo) -> Result<()> {
     for check in &after.checks.list {
-        let was_there = before.checks.list.iter().any(|old| old.id == check.id);
+        let existed_before = before.checks.list.iter().any(|old| old.id == check.id);
         for column in &check.columns {
-            if still_read(before, after, &column.lower, was_there).is_none() {
-                let name = shown_name(before, &column.lower);
+            if resolve_dependency(before, after, &column.lower, existed_before).is_none() {
+                let name = display_name(before, &column.lower);
                 return Err(Error::column_has_check_dependency(&check.name, name).into());
             }
         }
     }
     for column in after.columns.iter().filter(|column| column.is_generated()) {
-        let was_there = before.column_by_id(column.id).is_some_and(|old| {
+        let existed_before = before.column_by_id(column.id).is_some_and(|old| {
             old.state == SchemaState::Public && old.generated.expression == column.generated.expression
         });
         for name in column.generated.reads.keys() {
-            let Some(read) = still_read(before, after, name, was_there) else {
-                let name = shown_name(before, name);
+            let Some(read) = resolve_dependency(before, after, name, existed_before) else {
+                let name = display_name(before, name);
                 return Err(match column.generated.hidden {
                     true => Error::column_has_index_dependency(name).into(),
                     false => Error::column_has_generated_dependency(name).into(),
@@ -328,33 +336,33 @@ pub(super) fn check_readers(before: &TableInfo, after: &TableInfo) -> Result<()>
             continue;
         };
         for name in condition_reads(before, old)? {
-            if still_read(before, after, &name, true).is_none() {
-                return Err(Error::column_has_index_dependency(shown_name(before, &name)).into());
+            if resolve_dependency(before, after, &name, true).is_none() {
+                return Err(Error::column_has_index_dependency(display_name(before, &name)).into());
             }
         }
     }
     Ok(())
 }
 
-fn shown_name<'n>(table: &'n TableInfo, name: &'n str) -> &'n str {
+fn display_name<'n>(table: &'n TableInfo, name: &'n str) -> &'n str {
     table.column(name).map_or(name, |column| &column.name.original)
 }
 
 /// Returns the column called `name` after the change. If the referencing expression already existed
-/// (`was_there`), the name must still refer to the same column.
-fn still_read<'t>(
+/// (`existed_before`), the name must still refer to the same column.
+fn resolve_dependency<'t>(
     before: &TableInfo,
     after: &'t TableInfo,
     name: &str,
-    was_there: bool,
+    existed_before: bool,
 ) -> Option<&'t ColumnInfo> {
     let read = after.column(name)?;
     let same = before.column(name).is_some_and(|old| old.id == read.id);
-    (same || !was_there).then_some(read)
+    (same || !existed_before).then_some(read)
 }
 
 /// Rejects a column modification that switches between a virtual generated column and a stored one.
-pub(super) fn check_modified(old: &ColumnInfo, new: &ColumnInfo) -> Result<()> {
+pub(super) fn check_virtual_unchanged(old: &ColumnInfo, new: &ColumnInfo) -> Result<()> {
     if old.is_virtual() != new.is_virtual() {
         return Err(Error::unsupported_on_generated_column("Changing the STORED status").into());
     }
@@ -409,7 +417,7 @@ pub(super) fn check_names_read(table: &TableInfo, after: &TableInfo) -> Result<(
         let mut pair = found.into_iter().zip(wanted);
         pair.any(|(found, wanted)| found.state != SchemaState::Public || found.id == wanted.id)
     };
-    let refuse = |what: &Name| {
+    let unsupported = |what: &Name| {
         Err(DdlError::unsupported(format!(
             "creation of '{what}' in a statement that renames columns that it depends on: rename the \
              columns in a separate statement"
@@ -426,19 +434,19 @@ pub(super) fn check_names_read(table: &TableInfo, after: &TableInfo) -> Result<(
         let now = newest_column(&table.columns, &column.name.lower, None);
         let is_new = now.is_some_and(|now| now.state != SchemaState::Public);
         if is_new && !column.generated.reads.keys().all(|name| is_found(name)) {
-            return refuse(&column.name);
+            return unsupported(&column.name);
         }
     }
     let checks = table.checks.list.iter();
     for check in checks.filter(|check| check.state != SchemaState::Public) {
         if !check.columns.iter().all(|name| is_found(&name.lower)) {
-            return refuse(&check.name);
+            return unsupported(&check.name);
         }
     }
     let indexes = table.indexes.iter();
     for index in indexes.filter(|index| index.state != SchemaState::Public) {
         if !condition_reads(after, index)?.all(|name| is_found(&name)) {
-            return refuse(&index.name);
+            return unsupported(&index.name);
         }
     }
     Ok(())

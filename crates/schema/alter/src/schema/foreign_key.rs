@@ -14,7 +14,7 @@ use crate::error::{DdlError, Result};
 use crate::statement::{AlterAction, ForeignKeySpec, IndexPart, IndexSpec};
 
 /// Returns whether the index starts with `columns`, so that it can support a foreign key on them.
-fn begins(key: &IndexSpec, columns: &[Name]) -> bool {
+fn starts_with_columns(key: &IndexSpec, columns: &[Name]) -> bool {
     key.condition.is_none()
         && key.fulltext.is_none()
         && key.vector.is_none()
@@ -27,27 +27,30 @@ fn begins(key: &IndexSpec, columns: &[Name]) -> bool {
 
 /// Returns the given indexes plus an implicit index for each foreign key that no index supports. Each
 /// implicit index is inserted at the position of its foreign key in the statement.
-pub(super) fn with_needed_keys(given: &[IndexSpec], foreign: &[ForeignKeySpec]) -> Vec<IndexSpec> {
+pub(super) fn with_implicit_indexes(declared: &[IndexSpec], foreign: &[ForeignKeySpec]) -> Vec<IndexSpec> {
     let mut needed: Vec<(usize, IndexSpec)> = Vec::new();
     for (at, spec) in foreign.iter().enumerate() {
         let columns = &spec.columns;
         let longer = |(other_at, other): (usize, &ForeignKeySpec)| {
             let (mine, theirs) = (columns.len(), other.columns.len());
-            (theirs > mine || (theirs == mine && other_at < at)) && begins(&needed_key(other), columns)
+            (theirs > mine || (theirs == mine && other_at < at))
+                && starts_with_columns(&implicit_index_spec(other), columns)
         };
-        if !given.iter().any(|key| begins(key, columns)) && !foreign.iter().enumerate().any(longer) {
-            needed.push((spec.keys_before, needed_key(spec)));
+        if !declared.iter().any(|key| starts_with_columns(key, columns))
+            && !foreign.iter().enumerate().any(longer)
+        {
+            needed.push((spec.keys_before, implicit_index_spec(spec)));
         }
     }
-    let mut keys = given.to_vec();
-    for (place, key) in needed.into_iter().rev() {
-        keys.insert(place.min(keys.len()), key);
+    let mut keys = declared.to_vec();
+    for (position, key) in needed.into_iter().rev() {
+        keys.insert(position.min(keys.len()), key);
     }
     keys
 }
 
 /// Returns the specification of the implicit index for a foreign key.
-fn needed_key(spec: &ForeignKeySpec) -> IndexSpec {
+fn implicit_index_spec(spec: &ForeignKeySpec) -> IndexSpec {
     let part = |column: &Name| IndexPart {
         column: column.clone(),
         column_id: None,
@@ -85,7 +88,7 @@ pub(super) fn implicit_index_changes(table: &TableInfo, action: &AlterAction) ->
                 .is_some_and(|name| table.index(&name.lower).is_some());
         let is_covered = |index: &&IndexInfo| {
             let columns: Vec<Name> = index.columns.iter().map(|part| part.name.clone()).collect();
-            index.implicit && !is_skipped && begins(new, &columns)
+            index.implicit && !is_skipped && starts_with_columns(new, &columns)
         };
         table.indexes.iter().filter(is_covered).collect()
     };
@@ -104,7 +107,7 @@ pub(super) fn implicit_index_changes(table: &TableInfo, action: &AlterAction) ->
             if ids.is_some_and(|ids| table.path_by(&ids).is_some()) {
                 return Vec::new();
             }
-            let key = needed_key(spec);
+            let key = implicit_index_spec(spec);
             let shorter = replaced_by(&key).into_iter().map(drop);
             shorter.chain([AlterAction::AddIndex(key.clone())]).collect()
         }
@@ -114,7 +117,7 @@ pub(super) fn implicit_index_changes(table: &TableInfo, action: &AlterAction) ->
 
 /// Returns the number in a generated constraint name of the form `<table>_<kind>_<number>`, where `kind` is
 /// `ibfk` or `chk`.
-pub(super) fn made_number(table: &Name, kind: &str, name: &Name) -> Option<u64> {
+pub(super) fn generated_name_number(table: &Name, kind: &str, name: &Name) -> Option<u64> {
     name.lower
         .strip_prefix(&format!("{}_{kind}_", table.lower))?
         .parse()
@@ -122,10 +125,10 @@ pub(super) fn made_number(table: &Name, kind: &str, name: &Name) -> Option<u64> 
 }
 
 /// Returns the highest number used in the table's generated foreign key names, or 0 if there are none.
-pub(super) fn last_made_number(table: &TableInfo) -> u64 {
+pub(super) fn last_generated_name_number(table: &TableInfo) -> u64 {
     let names = table.foreign_keys.own.iter().map(|key| &key.name);
     names
-        .filter_map(|name| made_number(&table.name, "ibfk", name))
+        .filter_map(|name| generated_name_number(&table.name, "ibfk", name))
         .max()
         .unwrap_or_default()
 }
@@ -139,25 +142,25 @@ pub fn rename_constraints(table: &mut TableInfo, from: &Name) {
         .map(|key| ("ibfk", &mut key.name));
     let checks = table.checks.list.iter_mut().map(|check| ("chk", &mut check.name));
     for (kind, name) in keys.chain(checks) {
-        if let Some(number) = made_number(from, kind, name) {
+        if let Some(number) = generated_name_number(from, kind, name) {
             *name = Name::new(format!("{}_{kind}_{number}", table.name));
         }
     }
 }
 
-/// Adds a foreign key that is not yet linked to its parent table, and returns its id. `made` is the last
-/// number used in a generated name, and is incremented if a name is generated.
+/// Adds a foreign key that is not yet linked to its parent table, and returns its id. `last_number` is the
+/// last number used in a generated name, and is incremented if a name is generated.
 pub(super) fn add_foreign_key(
     table: &mut TableInfo,
     spec: &ForeignKeySpec,
     state: SchemaState,
-    made: &mut u64,
+    last_number: &mut u64,
 ) -> Result<i64> {
     let name = spec.name.clone().unwrap_or_else(|| {
         // If the suffix of generated foreign key names has reached the maximum integer, it is reused, and the
         // name is later rejected as a duplicate.
-        *made = made.saturating_add(1);
-        Name::new(format!("{}_ibfk_{made}", table.name))
+        *last_number = last_number.saturating_add(1);
+        Name::new(format!("{}_ibfk_{last_number}", table.name))
     });
     check_name(&name.original, |name| DdlError::WrongIndexName { name })?;
     let foreign = &mut table.foreign_keys;
@@ -165,14 +168,19 @@ pub(super) fn add_foreign_key(
         return Err(DdlError::DuplicateForeignKey { name: name.original });
     }
     foreign.max_id += 1;
-    let key = foreign_key_of(spec, foreign.max_id, name, state);
-    own_columns(table, &key)?;
+    let key = foreign_key_from_spec(spec, foreign.max_id, name, state);
+    child_columns(table, &key)?;
     let id = key.id;
     table.foreign_keys.own.push(key);
     Ok(id)
 }
 
-pub(super) fn foreign_key_of(spec: &ForeignKeySpec, id: i64, name: Name, state: SchemaState) -> ForeignKey {
+pub(super) fn foreign_key_from_spec(
+    spec: &ForeignKeySpec,
+    id: i64,
+    name: Name,
+    state: SchemaState,
+) -> ForeignKey {
     ForeignKey {
         id,
         name,
@@ -193,7 +201,7 @@ pub(super) fn foreign_key_of(spec: &ForeignKeySpec, id: i64, name: Name, state: 
 
 /// Returns the referencing columns of a foreign key, after checking that they exist and permit its
 /// referential actions.
-fn own_columns<'t>(table: &'t TableInfo, key: &ForeignKey) -> Result<Vec<&'t ColumnInfo>> {
+fn child_columns<'t>(table: &'t TableInfo, key: &ForeignKey) -> Result<Vec<&'t ColumnInfo>> {
     let sets_null = [key.on_delete, key.on_update].contains(&ReferentialAction::SetNull);
     let find = |name: &Name| {
         let missing = || DdlError::KeyColumnMissing {
@@ -223,7 +231,7 @@ fn public_column<'t>(table: &'t TableInfo, name: &Name) -> Option<&'t ColumnInfo
 /// the foreign key is created and after every change to either table.
 ///
 /// The collations of string columns may differ only if `may_convert` is set, or if they differed before.
-pub fn tie(
+pub fn link_foreign_key(
     child: &TableInfo,
     key: &ForeignKey,
     parent: &TableInfo,
@@ -238,7 +246,7 @@ pub fn tie(
         return Err(Error::foreign_key_and_partitions().into());
     }
     let name = || key.name.original.clone();
-    let columns = own_columns(child, key)?;
+    let columns = child_columns(child, key)?;
     let mut ref_columns = Vec::with_capacity(columns.len());
     for (column, ref_name) in columns.iter().zip(&key.ref_columns) {
         let missing = || DdlError::ForeignKeyColumnMissing {
@@ -258,7 +266,7 @@ pub fn tie(
             || !key.parent_types.is_empty())
             && is_text(column)
             && is_text(ref_column);
-        if !may_differ && !compare_alike(column, ref_column) {
+        if !may_differ && !have_same_key_encoding(column, ref_column) {
             return Err(DdlError::ForeignKeyIncompatible {
                 column: column.name.original.clone(),
                 ref_column: ref_column.name.original.clone(),
@@ -268,7 +276,7 @@ pub fn tie(
         ref_columns.push(ref_column);
     }
     let pairs = || columns.iter().zip(&ref_columns);
-    let (child_types, parent_types) = match pairs().all(|(own, other)| compare_alike(own, other)) {
+    let (child_types, parent_types) = match pairs().all(|(own, other)| have_same_key_encoding(own, other)) {
         true => (Vec::new(), Vec::new()),
         false => pairs()
             .map(|(own, other)| (own.field_type.clone(), other.field_type.clone()))
@@ -281,14 +289,14 @@ pub fn tie(
             name: name(),
             table: parent.name.original.clone(),
         })?;
-    let child_path = own_path(child, key)?;
+    let child_path = child_key_path(child, key)?;
     // Cascading actions apply only once the foreign key is public and can no longer be rolled back.
     let is_public = child.state == SchemaState::Public && key.state == SchemaState::Public;
     let action = |action| match is_public {
         true => action,
         false => ReferentialAction::Restrict,
     };
-    let referral = ForeignKeyBackReference {
+    let back_reference = ForeignKeyBackReference {
         child: ForeignKeyTarget {
             table: child.id,
             path: child_path,
@@ -308,13 +316,13 @@ pub fn tie(
         parent_types,
         ..key.clone()
     };
-    Ok((linked, referral))
+    Ok((linked, back_reference))
 }
 
 /// Returns the index or primary key through which the child rows of a foreign key are looked up. The child
 /// table needs one even if the parent table does not exist.
-pub fn own_path(table: &TableInfo, key: &ForeignKey) -> Result<KeyPath> {
-    let columns: Vec<ColumnId> = own_columns(table, key)?.iter().map(|c| c.id).collect();
+pub fn child_key_path(table: &TableInfo, key: &ForeignKey) -> Result<KeyPath> {
+    let columns: Vec<ColumnId> = child_columns(table, key)?.iter().map(|c| c.id).collect();
     let missing = || DdlError::ForeignKeyNeedsIndex {
         index: key.name.original.clone(),
     };
@@ -336,14 +344,16 @@ pub fn check_foreign_key_values(before: &TableInfo, after: &TableInfo) -> Result
         .foreign_keys
         .referred_by
         .iter()
-        .flat_map(|referral| &referral.columns);
+        .flat_map(|back_reference| &back_reference.columns);
     for old in own.chain(referred.filter_map(|id| before.column_by_id(*id))) {
         let Some(new) = after.column_by_id(old.id) else {
             continue;
         };
-        let (was, is) = (&old.field_type, &new.field_type);
-        let is_rounded = !is.is_string() && !is.is_integer() && (0..was.decimal).contains(&is.decimal.max(0));
-        if is_rounded || !keeps_values(was, is) {
+        let (old_type, new_type) = (&old.field_type, &new.field_type);
+        let is_rounded = !new_type.is_string()
+            && !new_type.is_integer()
+            && (0..old_type.decimal).contains(&new_type.decimal.max(0));
+        if is_rounded || !keeps_values(old_type, new_type) {
             let what = format!(
                 "type change that converts the values of foreign key column '{}': drop the foreign key first",
                 old.name
@@ -356,7 +366,7 @@ pub fn check_foreign_key_values(before: &TableInfo, after: &TableInfo) -> Result
 
 /// Returns whether equal values in both columns have the same key encoding. This is required because each
 /// table's rows are looked up with key values from the other table.
-fn compare_alike(a: &ColumnInfo, b: &ColumnInfo) -> bool {
+fn have_same_key_encoding(a: &ColumnInfo, b: &ColumnInfo) -> bool {
     let (a, b) = (&a.field_type, &b.field_type);
     if a.is_string() && b.is_string() {
         let fixed = |tp| tp == TypeCode::String;

@@ -62,7 +62,7 @@ pub fn build_index(table: &TableInfo, spec: &IndexSpec, state: SchemaState) -> R
         return Err(Error::not_supported_yet("more than one multi-valued key part per index").into());
     }
     let unique = spec.unique || spec.primary;
-    let global = over_partitions(table, spec.global, unique, &columns);
+    let global = global_index_info(table, spec.global, unique, &columns);
     Ok(IndexInfo {
         id: 0,
         condition,
@@ -91,17 +91,17 @@ pub fn build_index(table: &TableInfo, spec: &IndexSpec, state: SchemaState) -> R
 
 /// Returns whether an index is global, and its key format version. Version 1 adds the partition id to entry
 /// keys. It is needed if a global index's keys contain row ids, because row ids can repeat across partitions.
-pub(super) fn over_partitions(
+pub(super) fn global_index_info(
     table: &TableInfo,
-    given: bool,
+    is_global: bool,
     unique: bool,
     columns: &[IndexColumn],
 ) -> GlobalIndexInfo {
-    let is_given = |part: &IndexColumn| table.columns[part.offset].field_type.is_not_null();
-    let is_distinct = unique && columns.iter().all(is_given);
+    let is_not_null = |part: &IndexColumn| table.columns[part.offset].field_type.is_not_null();
+    let is_distinct = unique && columns.iter().all(is_not_null);
     GlobalIndexInfo {
-        given,
-        version: u8::from(given && !table.has_clustered_key() && !is_distinct),
+        given: is_global,
+        version: u8::from(is_global && !table.has_clustered_key() && !is_distinct),
     }
 }
 
@@ -113,8 +113,8 @@ fn index_condition(table: &TableInfo, spec: &IndexSpec, name: &Name) -> Result<S
     if spec.primary {
         return Err(DdlError::unsupported("WHERE clause on a primary key"));
     }
-    let made = TableExpr::define(table, condition, ExprOwner::Index(&name.original))?;
-    if !made.expr.is_condition() {
+    let compiled = TableExpr::define(table, condition, ExprOwner::Index(&name.original))?;
+    if !compiled.expr.is_condition() {
         return Err(DdlError::unsupported(format!(
             "WHERE clause of index '{name}': the expression must be a boolean condition"
         )));
@@ -146,11 +146,11 @@ pub fn index_warnings(
         .filter(|(_, index)| index.spatial)
         .flat_map(|(_, index)| &index.columns)
         .filter(|part| table.columns[part.offset].field_type.srid.is_none());
-    let unused = spatial.map(|part| JobWarning::of(&Error::spatial_index_unused(&part.name)));
+    let unused = spatial.map(|part| JobWarning::from_error(&Error::spatial_index_unused(&part.name)));
     new.filter(|(at, index)| indexes[..*at].iter().any(|earlier| is_same(earlier, index)))
         .map(|(_, index)| {
             let table = format!("{}.{}", schema.original, table.name.original);
-            JobWarning::of(&Error::duplicate_index(&index.name.original, table))
+            JobWarning::from_error(&Error::duplicate_index(&index.name.original, table))
         })
         .chain(unused)
         .collect()
@@ -280,12 +280,12 @@ fn part_length(column: &ColumnInfo, length: Option<u32>) -> Result<i32> {
     let length = i32::try_from(length).map_err(|_| DdlError::WrongPrefixKey)?;
     if ft.is_blob() {
         // TINYBLOB and TINYTEXT hold 255 bytes, and a prefix may not exceed the type's maximum length.
-        let holds = if ft.tp == TypeCode::TinyBlob {
+        let max_length = if ft.tp == TypeCode::TinyBlob {
             255
         } else {
             i32::MAX
         };
-        return if length > holds {
+        return if length > max_length {
             Err(DdlError::WrongPrefixKey)
         } else {
             Ok(length)
@@ -370,8 +370,8 @@ pub fn recompute_key_flags(table: &mut TableInfo) {
         let flags = &mut column.field_type.flags;
         if flags.has(FieldFlags::PRI_KEY) {
             flags.set(FieldFlags::NOT_NULL, true);
-            let has_none = column.default.is_none() && !flags.has(FieldFlags::AUTO_INCREMENT);
-            flags.set(FieldFlags::NO_DEFAULT_VALUE, has_none);
+            let lacks_default = column.default.is_none() && !flags.has(FieldFlags::AUTO_INCREMENT);
+            flags.set(FieldFlags::NO_DEFAULT_VALUE, lacks_default);
         }
     }
 }

@@ -10,8 +10,8 @@ use ilmenite_error::Error;
 use ilmenite_table::Partitioner;
 use ilmenite_types::FieldType;
 
-use super::column_diff::is_read_alike;
-use super::index::{GLOBAL_AND_CLUSTERED, over_partitions};
+use super::column_diff::evaluates_alike;
+use super::index::{GLOBAL_AND_CLUSTERED, global_index_info};
 use crate::error::{DdlError, Result};
 use crate::statement::{AlterAction, PartitionChange};
 
@@ -24,10 +24,10 @@ pub(super) fn name_key_columns(table: &mut TableInfo) -> Result<()> {
     if partition.kind != PartitionKind::Key || !partition.columns.is_empty() {
         return Ok(());
     }
-    let is_given = |column: &ColumnInfo| column.field_type.is_not_null();
+    let is_not_null = |column: &ColumnInfo| column.field_type.is_not_null();
     let mut unique = table.indexes.iter().filter(|index| {
         let mut parts = index.columns.iter();
-        index.unique && parts.all(|part| is_given(&table.columns[part.offset]))
+        index.unique && parts.all(|part| is_not_null(&table.columns[part.offset]))
     });
     let columns: Vec<Name> = match (table.handle_column(), unique.next()) {
         (Some(handle), _) => vec![handle.name.clone()],
@@ -47,30 +47,30 @@ pub(super) fn check_action(table: &TableInfo, action: &AlterAction) -> Result<()
     let Some(partitioner) = Partitioner::for_table(table)? else {
         return Ok(());
     };
-    let decides = |name: &Name| {
+    let is_partitioning_column = |name: &Name| {
         let mut columns = partitioner.columns().iter().map(|at| &table.columns[*at]);
         columns.any(|column| column.name.lower == name.lower)
     };
-    let refused = |name: &Name| Err(Error::column_of_partitions(name).into());
-    let moves = |name: &Name| {
+    let dependency_error = |name: &Name| Err(Error::column_of_partitions(name).into());
+    let type_change_error = |name: &Name| {
         Err(DdlError::unsupported(format!(
             "type change of column '{name}', by which the table is partitioned"
         )))
     };
     match action {
         AlterAction::DropColumn { name, .. } | AlterAction::RenameColumn { from: name, .. }
-            if decides(name) =>
+            if is_partitioning_column(name) =>
         {
-            refused(name)
+            dependency_error(name)
         }
-        AlterAction::ModifyColumn { name, column, .. } if decides(name) => {
-            let stays = table
+        AlterAction::ModifyColumn { name, column, .. } if is_partitioning_column(name) => {
+            let keeps_partition = table
                 .column(&name.original)
-                .is_some_and(|old| is_read_alike(&old.field_type, &column.field_type));
-            match (name.lower == column.name.lower, stays) {
-                (false, _) => refused(name),
+                .is_some_and(|old| evaluates_alike(&old.field_type, &column.field_type));
+            match (name.lower == column.name.lower, keeps_partition) {
+                (false, _) => dependency_error(name),
                 (true, true) => Ok(()),
-                (true, false) => moves(name),
+                (true, false) => type_change_error(name),
             }
         }
         AlterAction::Charset {
@@ -82,7 +82,7 @@ pub(super) fn check_action(table: &TableInfo, action: &AlterAction) -> Result<()
             let other =
                 |ty: &FieldType| ty.is_string() && !ty.is_binary_string() && ty.collation.name() != collate;
             let changes = columns.find(|column| other(&column.field_type));
-            changes.map_or(Ok(()), |column| moves(&column.name))
+            changes.map_or(Ok(()), |column| type_change_error(&column.name))
         }
         _ => Ok(()),
     }
@@ -90,10 +90,10 @@ pub(super) fn check_action(table: &TableInfo, action: &AlterAction) -> Result<()
 
 /// Rejects a change if a partitioning column is in `differing`, the set of columns whose values may evaluate
 /// differently afterwards.
-pub(super) fn check_rows_stay(table: &TableInfo, differing: &BTreeSet<String>) -> Result<()> {
+pub(super) fn check_partitioning_unaffected(table: &TableInfo, differing: &BTreeSet<String>) -> Result<()> {
     let partitioner = Partitioner::for_table(table)?;
-    let deciding = partitioner.iter().flat_map(|of| of.columns());
-    let mut names = deciding.map(|at| &table.columns[*at].name);
+    let offsets = partitioner.iter().flat_map(|rules| rules.columns());
+    let mut names = offsets.map(|at| &table.columns[*at].name);
     match names.find(|name| differing.contains(&name.lower)) {
         Some(name) => Err(DdlError::unsupported(format!(
             "change to the values of column '{name}', by which the table is partitioned"
@@ -107,10 +107,10 @@ pub(super) fn check_rows_stay(table: &TableInfo, differing: &BTreeSet<String>) -
 pub fn change_partitions(table: &mut TableInfo, change: &PartitionChange) -> Result<Vec<TableId>> {
     let name = table.name.clone();
     let partition = table.partition.as_mut().ok_or_else(Error::not_partitioned)?;
-    let by_values = matches!(partition.kind, PartitionKind::Range | PartitionKind::List);
-    let mut gone = Vec::new();
+    let is_range_or_list = matches!(partition.kind, PartitionKind::Range | PartitionKind::List);
+    let mut removed_ids = Vec::new();
     match change {
-        PartitionChange::Add(_) if !by_values => {
+        PartitionChange::Add(_) if !is_range_or_list => {
             return Err(DdlError::bug(
                 "HASH or KEY partitions cannot be added without copying rows",
             ));
@@ -131,7 +131,9 @@ pub fn change_partitions(table: &mut TableInfo, change: &PartitionChange) -> Res
             }
             partition.definitions.extend(new.iter().cloned());
         }
-        PartitionChange::Drop(_) if !by_values => return Err(Error::only_on_range_and_list("DROP").into()),
+        PartitionChange::Drop(_) if !is_range_or_list => {
+            return Err(Error::only_on_range_and_list("DROP").into());
+        }
         PartitionChange::Drop(names) => {
             if names.len() >= partition.definitions.len() {
                 return Err(Error::cannot_drop_all_partitions().into());
@@ -139,18 +141,18 @@ pub fn change_partitions(table: &mut TableInfo, change: &PartitionChange) -> Res
             for name in names {
                 let found = partition.find(&name.original);
                 let found = found.ok_or_else(|| Error::partition_list_wrong("DROP"))?;
-                gone.push(partition.definitions.remove(found).id);
+                removed_ids.push(partition.definitions.remove(found).id);
             }
         }
         PartitionChange::Truncate(names) => {
-            let mut places = Vec::with_capacity(names.len());
+            let mut positions = Vec::with_capacity(names.len());
             for one in names {
                 let unknown = || Error::unknown_partition(one, &name);
-                places.push(partition.find(&one.original).ok_or_else(unknown)?);
+                positions.push(partition.find(&one.original).ok_or_else(unknown)?);
             }
             for (at, one) in partition.definitions.iter_mut().enumerate() {
-                if places.is_empty() || places.contains(&at) {
-                    gone.push(std::mem::take(&mut one.id));
+                if positions.is_empty() || positions.contains(&at) {
+                    removed_ids.push(std::mem::take(&mut one.id));
                 }
             }
         }
@@ -162,53 +164,60 @@ pub fn change_partitions(table: &mut TableInfo, change: &PartitionChange) -> Res
     }
     partition.num = partition.definitions.len() as u64;
     ilmenite_table::check_partitions(table)?;
-    Ok(gone)
+    Ok(removed_ids)
 }
 
 /// Returns the table definition after a repartitioning that copies rows. New partitions have id 0. `indexes`
 /// lists index names with whether each should become global or local.
-pub fn divide(table: &TableInfo, change: &PartitionChange, indexes: &[(Name, bool)]) -> Result<TableInfo> {
-    let now = || table.partition.clone().ok_or_else(Error::not_partitioned);
-    let by_values = |of: &PartitionInfo| matches!(of.kind, PartitionKind::Range | PartitionKind::List);
+pub fn repartitioned_table(
+    table: &TableInfo,
+    change: &PartitionChange,
+    indexes: &[(Name, bool)],
+) -> Result<TableInfo> {
+    let current = || table.partition.clone().ok_or_else(Error::not_partitioned);
+    let is_range_or_list = |partitioning: &PartitionInfo| {
+        matches!(partitioning.kind, PartitionKind::Range | PartitionKind::List)
+    };
     let partition = match change {
         PartitionChange::Divide(new) => Some(new.clone()),
         PartitionChange::Unite => {
-            now()?;
+            current()?;
             None
         }
         PartitionChange::Spread(count, named) => {
-            let mut new = now()?;
-            if by_values(&new) {
+            let mut new = current()?;
+            if is_range_or_list(&new) {
                 return Err(Error::partitions_must_be_defined(new.kind.as_str()).into());
             }
             if *count == 0 && named.is_empty() {
                 return Err(Error::no_partition_to_add().into());
             }
             let first = new.definitions.len() as u64;
-            let made = (first..first + count).map(|number| PartitionDefinition::named(format!("p{number}")));
-            new.definitions.extend(made.chain(named.iter().cloned()));
-            Some(all_new(new))
+            let generated =
+                (first..first + count).map(|number| PartitionDefinition::named(format!("p{number}")));
+            new.definitions.extend(generated.chain(named.iter().cloned()));
+            Some(with_all_partitions_new(new))
         }
         PartitionChange::Coalesce(count) => {
-            let mut new = now()?;
+            let mut new = current()?;
             let left = (new.definitions.len() as u64).checked_sub(*count);
             match left {
-                _ if by_values(&new) => return Err(Error::only_on_hash_and_key("COALESCE").into()),
+                _ if is_range_or_list(&new) => return Err(Error::only_on_hash_and_key("COALESCE").into()),
                 _ if *count == 0 => return Err(Error::no_partition_to_coalesce().into()),
                 None | Some(0) => return Err(Error::cannot_drop_all_partitions().into()),
                 Some(left) => new.definitions.truncate(left as usize),
             }
-            Some(all_new(new))
+            Some(with_all_partitions_new(new))
         }
         PartitionChange::Reorganize(names, _) if names.is_empty() => {
-            let mut new = now()?;
-            if by_values(&new) || new.definitions.len() == 1 {
+            let mut new = current()?;
+            if is_range_or_list(&new) || new.definitions.len() == 1 {
                 return Err(Error::reorganize_needs_names().into());
             }
             new.definitions.truncate(1);
-            Some(all_new(new))
+            Some(with_all_partitions_new(new))
         }
-        PartitionChange::Reorganize(names, into) => Some(reorganize(table, now()?, names, into)?),
+        PartitionChange::Reorganize(names, into) => Some(reorganize(table, current()?, names, into)?),
         _ => {
             return Err(DdlError::bug(
                 "a partition change that moves no rows was run as a repartitioning",
@@ -220,7 +229,7 @@ pub fn divide(table: &TableInfo, change: &PartitionChange, indexes: &[(Name, boo
         ..table.clone()
     };
     name_key_columns(&mut new)?;
-    change_indexes(&mut new, indexes)?;
+    apply_index_scopes(&mut new, indexes)?;
     if let Some(partition) = &mut new.partition {
         partition.num = partition.definitions.len() as u64;
     }
@@ -230,15 +239,18 @@ pub fn divide(table: &TableInfo, change: &PartitionChange, indexes: &[(Name, boo
 
 /// Applies the requested global or local scope to each index. An index that is global before or after the
 /// change gets a new id, because the old and the new entries are both stored under the table's own id.
-fn change_indexes(new: &mut TableInfo, given: &[(Name, bool)]) -> Result<()> {
-    if let Some((name, _)) = given.iter().find(|(name, _)| new.index(&name.original).is_none()) {
+fn apply_index_scopes(new: &mut TableInfo, requested: &[(Name, bool)]) -> Result<()> {
+    if let Some((name, _)) = requested
+        .iter()
+        .find(|(name, _)| new.index(&name.original).is_none())
+    {
         return Err(Error::key_does_not_exist(name, &new.name).into());
     }
     for at in 0..new.indexes.len() {
         let index = &new.indexes[at];
-        let given = given.iter().find(|(name, _)| *name == index.name);
-        let wanted = given.map_or(index.is_global(), |(_, global)| *global);
-        let global = over_partitions(
+        let requested = requested.iter().find(|(name, _)| *name == index.name);
+        let wanted = requested.map_or(index.is_global(), |(_, global)| *global);
+        let global = global_index_info(
             new,
             wanted && new.partition.is_some(),
             index.unique,
@@ -258,8 +270,11 @@ fn change_indexes(new: &mut TableInfo, given: &[(Name, bool)]) -> Result<()> {
 }
 
 /// Marks every partition as new, so that all rows are copied.
-pub(super) fn all_new(mut partition: Box<PartitionInfo>) -> Box<PartitionInfo> {
-    partition.definitions.iter_mut().for_each(|one| one.id = 0);
+pub(super) fn with_all_partitions_new(mut partition: Box<PartitionInfo>) -> Box<PartitionInfo> {
+    partition
+        .definitions
+        .iter_mut()
+        .for_each(|definition| definition.id = 0);
     partition.exchanged = false;
     partition
 }
@@ -275,31 +290,31 @@ fn reorganize(
     if names.len() > partition.definitions.len() {
         return Err(Error::reorganizes_too_many().into());
     }
-    let by_values = matches!(partition.kind, PartitionKind::Range | PartitionKind::List);
-    if !by_values && names.len() != into.len() {
+    let is_range_or_list = matches!(partition.kind, PartitionKind::Range | PartitionKind::List);
+    if !is_range_or_list && names.len() != into.len() {
         return Err(Error::reorganize_changes_number().into());
     }
     let wrong = || Error::partition_list_wrong("REORGANIZE");
-    let mut places = Vec::with_capacity(names.len());
+    let mut positions = Vec::with_capacity(names.len());
     for name in names {
-        places.push(partition.find(&name.original).ok_or_else(wrong)?);
+        positions.push(partition.find(&name.original).ok_or_else(wrong)?);
     }
-    places.sort_unstable();
-    let (Some(first), Some(last), Some(new_last)) = (places.first(), places.last(), into.last()) else {
+    positions.sort_unstable();
+    let (Some(first), Some(last), Some(new_last)) = (positions.first(), positions.last(), into.last()) else {
         return Err(wrong().into());
     };
-    if places.windows(2).any(|two| two[0] == two[1]) {
+    if positions.windows(2).any(|two| two[0] == two[1]) {
         return Err(wrong().into());
     }
     let (first, last) = (*first, *last);
-    if last - first + 1 != places.len() {
+    if last - first + 1 != positions.len() {
         return Err(Error::reorganized_not_consecutive().into());
     }
-    if !by_values {
+    if !is_range_or_list {
         // Reorganizing HASH or KEY partitions moves no rows, so the partitions keep their ids.
-        for (one, new) in partition.definitions[first..=last].iter_mut().zip(into) {
-            *one = PartitionDefinition {
-                id: one.id,
+        for (definition, new) in partition.definitions[first..=last].iter_mut().zip(into) {
+            *definition = PartitionDefinition {
+                id: definition.id,
                 ..new.clone()
             };
         }
@@ -321,7 +336,7 @@ fn reorganize(
             .iter()
             .any(PartitionDefinition::takes_others)
         {
-            true => all_new(partition),
+            true => with_all_partitions_new(partition),
             false => partition,
         },
     )
@@ -332,9 +347,9 @@ fn reorganize(
 fn ends_before(table: &TableInfo, one: &PartitionDefinition, other: &PartitionDefinition) -> bool {
     let mut two = table.clone();
     if let Some(partition) = &mut two.partition {
-        let named = |of: &PartitionDefinition, name: &str| PartitionDefinition {
+        let named = |definition: &PartitionDefinition, name: &str| PartitionDefinition {
             name: Name::new(name),
-            ..of.clone()
+            ..definition.clone()
         };
         partition.definitions = vec![named(one, "a"), named(other, "b")];
     }

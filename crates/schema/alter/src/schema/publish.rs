@@ -6,11 +6,11 @@ use ilmenite_catalog::{
 };
 use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
 
-use super::column::{default_if_required, implicit_default, is_text, place_column};
+use super::column::{implicit_default, is_text, place_column, set_origin_default_if_required};
 use super::expressions::{end_renames, put_check, retype_hidden_columns};
-use super::foreign_key::foreign_key_of;
+use super::foreign_key::foreign_key_from_spec;
 use super::subjob::SubJob;
-use super::type_change::{end_retype, length_in, settle_copy};
+use super::type_change::{end_type_changes, prefix_length_for, publish_shadow};
 use super::{recompute_key_flags, reorder_columns};
 use crate::error::{DdlError, Result};
 use crate::statement::{AlterAction, ColumnPosition, ForeignKeySpec};
@@ -31,7 +31,7 @@ pub fn publish_alter(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<()> {
     for subjob in subjobs.iter().filter(|s| s.skipped.is_none()) {
         publish_one(table, subjob)?;
     }
-    end_retype(table);
+    end_type_changes(table);
     end_renames(table);
     table.row_numbering = None;
     for column in &mut table.columns {
@@ -39,7 +39,7 @@ pub fn publish_alter(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<()> {
         // column's new type. No row depends on it, because all rows were validated against the new type.
         if is_unreadable(column) && !damaged.contains(&column.id) {
             column.origin_default = None;
-            default_if_required(column);
+            set_origin_default_if_required(column);
         }
     }
     recompute_key_flags(table);
@@ -47,8 +47,8 @@ pub fn publish_alter(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<()> {
 }
 
 fn publish_one(table: &mut TableInfo, subjob: &SubJob) -> Result<()> {
-    if let Some(of) = subjob.shadow_of {
-        return settle_copy(table, subjob, of);
+    if let Some(original_id) = subjob.shadow_of {
+        return publish_shadow(table, subjob, original_id);
     }
     for id in subjob.dropped_indexes() {
         let at = index_position(table, id)?;
@@ -75,13 +75,14 @@ fn publish_one(table: &mut TableInfo, subjob: &SubJob) -> Result<()> {
             if subjob.fills_from_default {
                 column.generated = GeneratedColumnInfo::default();
             }
-            table.kept_columns.retain(|kept| kept.column.id != column_id);
+            table.kept_columns.retain(|entry| entry.column.id != column_id);
             place_column(table, column_id, position.as_ref())?;
         }
         AlterAction::DropColumn { name, .. } => {
             // CHECK constraints that refer only to this column are dropped with it.
-            let of_it = |check: &CheckInfo| matches!(&check.columns[..], [only] if only.lower == name.lower);
-            table.checks.list.retain(|check| !of_it(check));
+            let reads_only_column =
+                |check: &CheckInfo| matches!(&check.columns[..], [only] if only.lower == name.lower);
+            table.checks.list.retain(|check| !reads_only_column(check));
             drop_column(table, column_id)?;
         }
         AlterAction::ModifyColumn {
@@ -111,7 +112,7 @@ fn publish_one(table: &mut TableInfo, subjob: &SubJob) -> Result<()> {
         } => {
             (table.charset, table.collate) = (charset.clone(), collate.clone());
             if *columns {
-                convert_texts(table, Collation::stored(charset, collate))?;
+                convert_text_columns(table, Collation::stored(charset, collate))?;
             }
         }
         AlterAction::AddForeignKey(spec) => {
@@ -147,7 +148,7 @@ fn publish_one(table: &mut TableInfo, subjob: &SubJob) -> Result<()> {
     Ok(())
 }
 
-fn convert_texts(table: &mut TableInfo, collation: Collation) -> Result<()> {
+fn convert_text_columns(table: &mut TableInfo, collation: Collation) -> Result<()> {
     for column in table.columns.iter_mut().filter(|c| is_text(c)) {
         widen_text_type(&mut column.field_type, collation);
         set_collation(&mut column.field_type, collation);
@@ -165,7 +166,7 @@ fn add_foreign_key(table: &mut TableInfo, id: i64, spec: &ForeignKeySpec) {
             key.state = SchemaState::Public;
             key.column_ids.clear();
         }
-        None => keys.push(foreign_key_of(
+        None => keys.push(foreign_key_from_spec(
             spec,
             id,
             spec.name.clone().unwrap_or_default(),
@@ -197,14 +198,17 @@ fn add_index(table: &mut TableInfo, id: IndexId, primary: bool) -> Result<()> {
 
 /// Makes an index that was dropped and retained for undo public again.
 fn restore_index(table: &mut TableInfo, id: IndexId) -> Result<()> {
-    let at = table.retained_indexes.iter().position(|kept| kept.index.id == id);
+    let at = table
+        .retained_indexes
+        .iter()
+        .position(|retained| retained.index.id == id);
     let at = at.ok_or_else(|| {
         DdlError::bug(format!(
             "index {id}, which was dropped and retained for undo, is missing from the table"
         ))
     })?;
-    let kept = table.retained_indexes.remove(at);
-    table.indexes.push(kept.index);
+    let retained = table.retained_indexes.remove(at);
+    table.indexes.push(retained.index);
     add_index(table, id, false)
 }
 
@@ -260,7 +264,7 @@ fn modify_column(
         .filter(|index| index.state == SchemaState::Public);
     let parts = existing.flat_map(|index| &mut index.columns);
     for part in parts.filter(|part| part.offset == offset) {
-        part.length = length_in(length_in(part.length, &old_type), &new.field_type);
+        part.length = prefix_length_for(prefix_length_for(part.length, &old_type), &new.field_type);
     }
     retype_hidden_columns(table, std::slice::from_ref(&new.name.lower))?;
     // Restore the primary key flag, because it is the only marker of an integer handle column.

@@ -6,8 +6,8 @@ use ilmenite_catalog::{ColumnInfo, ForeignKey, Name, TableInfo};
 
 use super::alter::apply_all;
 use super::build_table;
-use super::uncluster::make_key_plain;
-use super::undo::spec_of;
+use super::uncluster::make_key_nonclustered;
+use super::undo::index_spec;
 use crate::error::Result;
 use crate::statement::{AlterAction, CreateTable, ForeignKeySpec};
 
@@ -27,9 +27,9 @@ pub fn rebuilt_table(schema: &Name, old: &TableInfo, actions: &[AlterAction]) ->
     let partition = scratch.partition.take();
     scratch.max_idx_id += 1;
     let key_id = scratch.max_idx_id;
-    make_key_plain(&mut scratch, key_id);
+    make_key_nonclustered(&mut scratch, key_id);
     let (_, after) = apply_all(&mut scratch, actions, 0)?;
-    let indexes = after.indexes.iter().filter_map(|index| spec_of(&after, index));
+    let indexes = after.indexes.iter().filter_map(|index| index_spec(&after, index));
     let foreign_keys = after.foreign_keys.own.iter();
     let first_number = actions.iter().rev().find_map(|action| match action {
         AlterAction::AutoIncrement(next) => Some(*next),

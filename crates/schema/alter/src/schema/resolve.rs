@@ -4,7 +4,7 @@ use ilmenite_catalog::{ColumnId, ColumnInfo, IndexId, IndexInfo, Name, SchemaSta
 use ilmenite_error::Error;
 
 use super::column::{check_column, check_default, find_public};
-use super::expressions::check_modified;
+use super::expressions::check_virtual_unchanged;
 use super::{MAX_KEYS, check_name, check_table_name};
 use crate::error::{DdlError, Result};
 use crate::statement::{AlterAction, ColumnPosition, IndexSpec};
@@ -21,7 +21,7 @@ impl From<DdlError> for ActionRejection {
     }
 }
 
-fn refuse<T>(lenient: bool, error: DdlError) -> Result<T, ActionRejection> {
+fn reject<T>(lenient: bool, error: DdlError) -> Result<T, ActionRejection> {
     Err(if lenient {
         ActionRejection::Skip(error)
     } else {
@@ -87,7 +87,7 @@ pub(super) fn resolve(table: &TableInfo, action: &AlterAction) -> Result<Resolve
             let old = find_public(table, name, &table.name.original)?;
             check_free_column_name(table, old, &column.name)?;
             check_column(column)?;
-            check_modified(old, column)?;
+            check_virtual_unchanged(old, column)?;
             check_position(table, name, position.as_ref())?;
             Ok(ResolvedIds::column(old.id))
         }
@@ -156,7 +156,7 @@ fn add_index(table: &TableInfo, spec: &IndexSpec) -> Result<ResolvedIds, ActionR
     let named = spec.name.as_ref().filter(|_| !spec.primary);
     if let Some(name) = named.filter(|name| table.index(&name.original).is_some()) {
         let name = name.original.clone();
-        return refuse(spec.if_not_exists, DdlError::DuplicateKeyName { name });
+        return reject(spec.if_not_exists, DdlError::DuplicateKeyName { name });
     }
     Ok(ResolvedIds::default())
 }
@@ -166,7 +166,7 @@ fn drop_index(table: &TableInfo, name: &Name, if_exists: bool) -> Result<Resolve
         Some(index) => Ok(ResolvedIds::index(index.id)),
         None => {
             let name = name.original.clone();
-            refuse(if_exists, DdlError::CannotDrop { name })
+            reject(if_exists, DdlError::CannotDrop { name })
         }
     }
 }
@@ -200,7 +200,7 @@ fn add_column(
     check_column(column)?;
     if table.column(&column.name.original).is_some() {
         let name = column.name.original.clone();
-        return refuse(if_not_exists, DdlError::DuplicateColumn { name });
+        return reject(if_not_exists, DdlError::DuplicateColumn { name });
     }
     check_position(table, &column.name, position)?;
     Ok(ResolvedIds::default())
@@ -209,9 +209,9 @@ fn add_column(
 fn drop_column(table: &TableInfo, name: &Name, if_exists: bool) -> Result<ResolvedIds, ActionRejection> {
     let Some(column) = table.public_columns().find(|c| c.name.lower == name.lower) else {
         let name = name.original.clone();
-        return refuse(if_exists, DdlError::CannotDrop { name });
+        return reject(if_exists, DdlError::CannotDrop { name });
     };
-    let index_ids = indexes_of_dropped(table, column);
+    let index_ids = single_column_indexes(table, column);
     Ok(ResolvedIds {
         index_ids,
         ..ResolvedIds::column(column.id)
@@ -272,8 +272,9 @@ fn check_position(table: &TableInfo, column: &Name, position: Option<&ColumnPosi
 
 /// Returns the single-column indexes that are dropped with `column`. A multi-column index is instead rebuilt
 /// on its remaining columns.
-fn indexes_of_dropped(table: &TableInfo, column: &ColumnInfo) -> Vec<IndexId> {
-    let is_alone = |index: &&IndexInfo| matches!(&index.columns[..], [only] if only.offset == column.offset);
-    let gone = table.indexes.iter().filter(is_alone);
-    gone.map(|index| index.id).collect()
+fn single_column_indexes(table: &TableInfo, column: &ColumnInfo) -> Vec<IndexId> {
+    let has_only_column =
+        |index: &&IndexInfo| matches!(&index.columns[..], [only] if only.offset == column.offset);
+    let dropped = table.indexes.iter().filter(has_only_column);
+    dropped.map(|index| index.id).collect()
 }

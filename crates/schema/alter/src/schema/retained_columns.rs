@@ -10,7 +10,7 @@ use super::subjob::SubJob;
 use crate::ids::JobId;
 use crate::statement::AlterAction;
 
-fn retained(column: &ColumnInfo, job: JobId) -> RetainedColumn {
+fn new_retained_column(column: &ColumnInfo, job: JobId) -> RetainedColumn {
     RetainedColumn {
         column: column.clone(),
         fill: None,
@@ -40,16 +40,17 @@ pub fn begin_retention(
     // The values of a generated column need not be retained, because an undo computes them again.
     for old in before.public_columns().filter(|column| !column.is_generated()) {
         let is_shadow = |subjob: &SubJob| subjob.shadow_of == Some(old.id) && subjob.added_column().is_some();
-        let loses = |new: &ColumnInfo| new.is_generated() || !is_reversible(&old.field_type, &new.field_type);
+        let is_lossy =
+            |new: &ColumnInfo| new.is_generated() || !is_reversible(&old.field_type, &new.field_type);
         let new = after.column_by_id(old.id);
-        let is_converted = subjobs.iter().any(is_shadow) && new.is_some_and(loses);
+        let is_converted = subjobs.iter().any(is_shadow) && new.is_some_and(is_lossy);
         if is_converted || (new.is_none() && is_only_in_key(before, old)) {
             let marker = is_converted.then(|| new_marker(table));
             table.kept_columns.push(RetainedColumn {
                 is_converted,
                 is_pending: true,
                 marker,
-                ..retained(old, job)
+                ..new_retained_column(old, job)
             });
         }
     }
@@ -79,24 +80,24 @@ fn is_reversible(old: &FieldType, new: &FieldType) -> bool {
 
 /// Removes the announced columns of a job that rolls back or cannot be undone.
 pub fn abandon_retention(table: &mut TableInfo) {
-    table.kept_columns.retain(|kept| !kept.is_pending);
+    table.kept_columns.retain(|retained| !retained.is_pending);
 }
 
 /// Retains the values of the columns that the publish step from `before` to `table` drops or converts. `zone`
 /// is the session's time zone, and `now_ms` is the time of the step.
-pub fn keep_columns(
+pub fn retain_columns(
     before: &TableInfo,
     table: &mut TableInfo,
     subjobs: &[SubJob],
     (job, until_ms): (JobId, u64),
     (zone, now_ms): (&str, u64),
 ) {
-    for kept in table
+    for retained_column in table
         .kept_columns
         .iter_mut()
-        .filter(|kept| kept.is_pending && kept.is_converted)
+        .filter(|retained_column| retained_column.is_pending && retained_column.is_converted)
     {
-        (kept.is_pending, kept.until_ms) = (false, until_ms);
+        (retained_column.is_pending, retained_column.until_ms) = (false, until_ms);
     }
     abandon_retention(table);
     let zone = ilmenite_types::time_zone(zone).unwrap_or(jiff::tz::TimeZone::UTC);
@@ -122,7 +123,7 @@ pub fn keep_columns(
             fill,
             until_ms,
             marker,
-            ..retained(column, job)
+            ..new_retained_column(column, job)
         });
     }
 }
@@ -133,22 +134,22 @@ pub(super) fn begin_restoring(table: &mut TableInfo, subjobs: &mut [SubJob]) {
     let ids: Vec<ColumnId> = table.public_columns().map(|column| column.id).collect();
     table
         .kept_columns
-        .retain(|kept| kept.restored_as.is_none_or(|id| !ids.contains(&id)));
-    for kept in &mut table.kept_columns {
+        .retain(|retained| retained.restored_as.is_none_or(|id| !ids.contains(&id)));
+    for retained in &mut table.kept_columns {
         let restores = |subjob: &&mut SubJob| match &subjob.action {
-            AlterAction::AddColumn { column, .. } => column.id == kept.column.id,
+            AlterAction::AddColumn { column, .. } => column.id == retained.column.id,
             AlterAction::ModifyColumn { column, .. } => {
                 // A change in place keeps the id, so a later job may have retained another type under it.
-                let (old, new) = (&kept.column.field_type, &column.field_type);
+                let (old, new) = (&retained.column.field_type, &column.field_type);
                 let shape =
                     |ty: &FieldType| (ty.tp, ty.flen, ty.decimal, ty.is_unsigned(), ty.charset().name);
                 let fits = shape(old) == shape(new) && old.elems == new.elems;
-                column.id == kept.column.id && kept.is_converted && fits && !column.is_generated()
+                column.id == retained.column.id && retained.is_converted && fits && !column.is_generated()
             }
             _ => false,
         };
-        kept.restored_as = subjobs.iter_mut().find(restores).and_then(|subjob| {
-            subjob.fills_newer_rows = !kept.is_converted && kept.marker.is_some();
+        retained.restored_as = subjobs.iter_mut().find(restores).and_then(|subjob| {
+            subjob.fills_newer_rows = !retained.is_converted && retained.marker.is_some();
             subjob.column_id
         });
     }
@@ -156,11 +157,11 @@ pub(super) fn begin_restoring(table: &mut TableInfo, subjobs: &mut [SubJob]) {
 
 /// Directs the values that an undo restores for the column `original` to its shadow column.
 pub(super) fn restore_into_shadow(table: &mut TableInfo, original: ColumnId, shadow: ColumnId) {
-    for kept in table
+    for retained in table
         .kept_columns
         .iter_mut()
-        .filter(|kept| kept.restored_as == Some(original))
+        .filter(|retained| retained.restored_as == Some(original))
     {
-        kept.restored_as = Some(shadow);
+        retained.restored_as = Some(shadow);
     }
 }

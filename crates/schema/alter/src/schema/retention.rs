@@ -15,10 +15,10 @@ use crate::statement::AlterAction;
 
 /// The maximum number of dropped indexes that a table retains for undo. DML still maintains each of them,
 /// which slows down writes, so the oldest is discarded beyond this limit.
-const MAX_KEPT: usize = 4;
+const MAX_RETAINED_INDEXES: usize = 4;
 
 /// Returns whether the dropped indexes that a table retains for undo stay valid after an ALTER TABLE action.
-pub(super) fn bears_kept(action: &AlterAction) -> bool {
+pub(super) fn preserves_retained_indexes(action: &AlterAction) -> bool {
     match action {
         AlterAction::AddIndex(spec) => !spec.primary,
         AlterAction::DropIndex { name, .. } | AlterAction::DropConstraint { name } => {
@@ -55,8 +55,8 @@ pub(super) fn bears_kept(action: &AlterAction) -> bool {
 
 /// Discards dropped objects that were retained for undo, before an ALTER TABLE starts: all such indexes if an
 /// action would invalidate them, and any indexes and columns whose undo window has expired.
-pub(super) fn forget_kept(table: &mut TableInfo, actions: &[AlterAction]) {
-    if !actions.iter().all(bears_kept) {
+pub(super) fn discard_retained(table: &mut TableInfo, actions: &[AlterAction]) {
+    if !actions.iter().all(preserves_retained_indexes) {
         table.retained_indexes.clear();
     }
     for action in actions {
@@ -67,15 +67,17 @@ pub(super) fn forget_kept(table: &mut TableInfo, actions: &[AlterAction]) {
         {
             table
                 .kept_columns
-                .retain(|kept| kept.until_ms > *columns_until_ms);
-            table.retained_indexes.retain(|kept| kept.until_ms > *until_ms);
+                .retain(|retained| retained.until_ms > *columns_until_ms);
+            table
+                .retained_indexes
+                .retain(|retained| retained.until_ms > *until_ms);
         }
     }
 }
 
 /// Retains the indexes that an ALTER TABLE drops, where possible, so that the drop can be undone. Such an
 /// index stays in write-only state until `until_ms` instead of continuing through the drop states.
-pub fn keep_dropped(table: &mut TableInfo, subjobs: &mut [SubJob], job: JobId, until_ms: u64) {
+pub fn retain_dropped_indexes(table: &mut TableInfo, subjobs: &mut [SubJob], job: JobId, until_ms: u64) {
     // Writers could not maintain an index whose key or condition reads a dropped column, so an undo of such a
     // job rebuilds its indexes.
     if subjobs.iter().any(|subjob| subjob.dropped_column().is_some()) {
@@ -88,7 +90,7 @@ pub fn keep_dropped(table: &mut TableInfo, subjobs: &mut [SubJob], job: JobId, u
         let at = table
             .indexes
             .iter()
-            .position(|index| Some(index.id) == subjob.index_id && can_be_kept(table, index));
+            .position(|index| Some(index.id) == subjob.index_id && can_be_retained(table, index));
         if let Some(at) = at {
             let index = table.indexes.remove(at);
             table
@@ -97,14 +99,14 @@ pub fn keep_dropped(table: &mut TableInfo, subjobs: &mut [SubJob], job: JobId, u
             subjob.keeps = true;
         }
     }
-    let beyond = table.retained_indexes.len().saturating_sub(MAX_KEPT);
-    table.retained_indexes.drain(..beyond);
+    let excess = table.retained_indexes.len().saturating_sub(MAX_RETAINED_INDEXES);
+    table.retained_indexes.drain(..excess);
 }
 
 /// Returns whether a dropped index can be retained, and still maintained by DML, for an instant undo. A
 /// unique index cannot, because it would keep rejecting duplicates, nor can an expression index, because it
 /// has hidden columns. An undo rebuilds these indexes, and global indexes, instead.
-fn can_be_kept(table: &TableInfo, index: &IndexInfo) -> bool {
+fn can_be_retained(table: &TableInfo, index: &IndexInfo) -> bool {
     let is_hidden = |offset: usize| table.columns[offset].generated.hidden;
     !index.unique && !index.is_global() && !index.columns.iter().any(|part| is_hidden(part.offset))
 }

@@ -7,12 +7,12 @@
 use ilmenite_catalog::{ColumnId, ColumnInfo, IndexInfo, RowNumbering, SchemaState, TableInfo};
 use ilmenite_types::FieldFlags;
 
-use super::column::default_if_required;
-use super::create_table::cluster;
+use super::column::set_origin_default_if_required;
+use super::create_table::choose_row_handle;
 use super::resolve::ResolvedIds;
 use super::subjob::SubJob;
-use super::uncluster::{make_key_plain, uncluster};
-use super::{remove_column, spec_of};
+use super::uncluster::{make_key_nonclustered, uncluster};
+use super::{index_spec, remove_column};
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
 use crate::statement::AlterAction;
@@ -29,8 +29,8 @@ pub(super) fn begin_numbering(
     };
     let column = after.column_by_id(id);
     let column = column.ok_or_else(|| DdlError::bug(format!("column {id} is missing from the table")))?;
-    let has_it = |index: &&IndexInfo| index.columns.iter().any(|part| part.offset == column.offset);
-    let keys: Vec<&IndexInfo> = after.indexes.iter().filter(has_it).collect();
+    let contains_column = |index: &&IndexInfo| index.columns.iter().any(|part| part.offset == column.offset);
+    let keys: Vec<&IndexInfo> = after.indexes.iter().filter(contains_column).collect();
     // An undo that restores the column keeps the old values, and decides itself whether to cluster the key.
     let may_cluster =
         column.field_type.is_integer() && table.partition.is_none() && table.kept_column(id).is_none();
@@ -38,7 +38,7 @@ pub(super) fn begin_numbering(
     let key = match &keys[..] {
         [key] if is_row_key(key) => key.id,
         _ => {
-            subjobs.extend(keys.iter().any(is_row_key).then(clustering));
+            subjobs.extend(keys.iter().any(is_row_key).then(clustering_subjob));
             store_numbers(table, subjobs, id);
             return Ok(None);
         }
@@ -51,7 +51,7 @@ pub(super) fn begin_numbering(
     Ok(Some(id))
 }
 
-fn clustering() -> SubJob {
+fn clustering_subjob() -> SubJob {
     SubJob::new(AlterAction::ClusterPrimaryKey, ResolvedIds::default(), None)
 }
 
@@ -64,11 +64,11 @@ pub fn clusters_key(subjobs: &[SubJob]) -> bool {
 
 /// Returns the value that a new AUTO_INCREMENT column gives the first row.
 pub fn first_number(subjobs: &[SubJob]) -> u64 {
-    let asked = subjobs.iter().rev().find_map(|subjob| match subjob.action {
+    let requested = subjobs.iter().rev().find_map(|subjob| match subjob.action {
         AlterAction::AutoIncrement(next) => Some(next as u64),
         _ => None,
     });
-    asked.unwrap_or(1).max(1)
+    requested.unwrap_or(1).max(1)
 }
 
 /// Makes the job store a number in the write-only column `id` of every row.
@@ -95,11 +95,11 @@ pub fn begin_renumbering(table: &mut TableInfo, subjobs: &mut Vec<SubJob>, job: 
         .find_map(SubJob::numbered_column)
         .ok_or_else(missing)?;
     table.max_idx_id += 1;
-    make_key_plain(&mut keyed, table.max_idx_id);
+    make_key_nonclustered(&mut keyed, table.max_idx_id);
     let key = keyed.index_by_id(table.max_idx_id).ok_or_else(missing)?;
     let mut column = keyed.column_by_id(id).ok_or_else(missing)?.clone();
     column.field_type.flags.set(FieldFlags::PRI_KEY, false);
-    default_if_required(&mut column);
+    set_origin_default_if_required(&mut column);
     table.columns.push(column);
     table.indexes.push(IndexInfo {
         state: SchemaState::DeleteOnly,
@@ -113,8 +113,8 @@ pub fn begin_renumbering(table: &mut TableInfo, subjobs: &mut Vec<SubJob>, job: 
         index_id: Some(key.id),
         ..ResolvedIds::default()
     };
-    let action = AlterAction::AddIndex(spec_of(&keyed, key).ok_or_else(missing)?);
-    subjobs.extend([SubJob::new(action, ids, None), clustering()]);
+    let action = AlterAction::AddIndex(index_spec(&keyed, key).ok_or_else(missing)?);
+    subjobs.extend([SubJob::new(action, ids, None), clustering_subjob()]);
     store_numbers(table, subjobs, id);
     Ok(())
 }
@@ -125,9 +125,9 @@ pub fn cluster_primary_key(table: &mut TableInfo) -> Result<bool> {
     if table.has_clustered_key() || table.partition.is_some() {
         return Ok(false);
     }
-    cluster(table, None)?;
+    choose_row_handle(table, None)?;
     if table.has_clustered_key() {
-        forget_row_keys(table);
+        reset_row_keys(table);
         table.indexes.iter_mut().for_each(|index| index.value_version = 1);
     }
     Ok(table.has_clustered_key())
@@ -144,7 +144,7 @@ pub(super) fn cluster_by(table: &mut TableInfo, id: ColumnId) {
 
 /// Resets an empty table to ordinary generated row ids. A table whose clustered primary key was dropped
 /// otherwise keeps that key's row key format for the sake of its existing rows.
-pub fn forget_row_keys(table: &mut TableInfo) {
+pub fn reset_row_keys(table: &mut TableInfo) {
     table.keyed_row_ids = false;
     if table.has_common_row_ids() {
         table.common_handle_version = 0;

@@ -6,7 +6,7 @@ use ilmenite_error::Error;
 use crate::error::Result;
 use crate::statement::{SequenceOptions, TableName};
 
-const CACHE: i64 = 1000;
+const DEFAULT_CACHE_SIZE: i64 = 1000;
 
 /// Returns the sequence defined by `options`, with unspecified options taken from `old`, the existing
 /// definition. The current position is not carried over: `first` is the start value, and no counter is
@@ -16,28 +16,37 @@ pub fn define_sequence(
     old: Option<&SequenceInfo>,
     options: &SequenceOptions,
 ) -> Result<SequenceInfo> {
-    let kept = |value: fn(&SequenceInfo) -> i64| old.map(value);
-    let increment = options.increment.or(kept(|old| old.increment)).unwrap_or(1);
-    let (least, greatest) = match increment > 0 {
+    let existing = |value: fn(&SequenceInfo) -> i64| old.map(value);
+    let increment = options.increment.or(existing(|old| old.increment)).unwrap_or(1);
+    let (default_min, default_max) = match increment > 0 {
         true => (1, i64::MAX - 1),
         false => (i64::MIN + 1, -1),
     };
-    let min = options.min.or(kept(|old| old.min)).filter(|min| *min > i64::MIN);
-    let max = options.max.or(kept(|old| old.max)).filter(|max| *max < i64::MAX);
-    let (min, max) = (min.unwrap_or(least), max.unwrap_or(greatest));
-    let near = if increment > 0 { min } else { max };
-    let start = options.start.or(kept(|old| old.start)).unwrap_or(near);
-    let cache = options.cache.or(kept(|old| match old.cache {
+    let min = options
+        .min
+        .or(existing(|old| old.min))
+        .filter(|min| *min > i64::MIN);
+    let max = options
+        .max
+        .or(existing(|old| old.max))
+        .filter(|max| *max < i64::MAX);
+    let (min, max) = (min.unwrap_or(default_min), max.unwrap_or(default_max));
+    let default_start = if increment > 0 { min } else { max };
+    let start = options
+        .start
+        .or(existing(|old| old.start))
+        .unwrap_or(default_start);
+    let cache = options.cache.or(existing(|old| match old.cache {
         true => old.cache_size,
         false => 0,
     }));
-    let cache = cache.unwrap_or(CACHE);
-    let inside = |value: &i64| (min..=max).contains(value);
+    let cache = cache.unwrap_or(DEFAULT_CACHE_SIZE);
+    let is_in_range = |value: &i64| (min..=max).contains(value);
     if increment == 0
         || min >= max
         || cache < 0
-        || !inside(&start)
-        || !options.restart_with.iter().all(inside)
+        || !is_in_range(&start)
+        || !options.restart_with.iter().all(is_in_range)
     {
         return Err(Error::sequence_options_conflict(name).into());
     }

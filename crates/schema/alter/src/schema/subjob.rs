@@ -50,13 +50,13 @@ pub struct SubJob {
 }
 
 impl SubJob {
-    pub(super) fn new(action: AlterAction, about: ResolvedIds, skipped: Option<JobWarning>) -> Self {
+    pub(super) fn new(action: AlterAction, ids: ResolvedIds, skipped: Option<JobWarning>) -> Self {
         SubJob {
             action,
-            index_id: about.index_id,
-            column_id: about.column_id,
-            foreign_key_id: about.foreign_key_id,
-            index_ids: about.index_ids,
+            index_id: ids.index_id,
+            column_id: ids.column_id,
+            foreign_key_id: ids.foreign_key_id,
+            index_ids: ids.index_ids,
             shadow_of: None,
             keeps: false,
             drops_when_published: false,
@@ -115,8 +115,8 @@ impl SubJob {
     pub fn new_numbered_column(&self) -> Option<&ColumnInfo> {
         match &self.action {
             AlterAction::AddColumn { column, .. } if self.skipped.is_none() && !self.fills_numbers => {
-                let is_automatic = column.field_type.flags.has(FieldFlags::AUTO_INCREMENT);
-                Some(&**column).filter(|_| is_automatic)
+                let is_auto_increment = column.field_type.flags.has(FieldFlags::AUTO_INCREMENT);
+                Some(&**column).filter(|_| is_auto_increment)
             }
             _ => None,
         }

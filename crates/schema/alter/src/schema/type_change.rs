@@ -22,7 +22,7 @@ use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 use super::coexistence::begin_new_members;
 use super::column_diff::{TableColumnDiff, compare};
 use super::expressions::condition_reads;
-use super::index::{check_parts, over_partitions};
+use super::index::{check_parts, global_index_info};
 use super::resolve::ResolvedIds;
 use super::retained_columns::restore_into_shadow;
 use super::subjob::SubJob;
@@ -35,7 +35,7 @@ use crate::statement::{AlterAction, IndexSpec};
 /// differences, and adds the required shadow columns, indexes and validations to `before`. Returns the
 /// subjobs that build the shadow objects, as additional actions of the statement. `zone` is the session's
 /// time zone, which is used for conversions between TIMESTAMP and other types.
-pub(super) fn begin_retype(
+pub(super) fn begin_type_changes(
     before: &mut TableInfo,
     after: &TableInfo,
     subjobs: &[SubJob],
@@ -49,52 +49,52 @@ pub(super) fn begin_retype(
         .try_for_each(|index| check_parts(after, index))?;
     super::spatial::check_indexed_srids(before, after)?;
     let TableColumnDiff { changes, differing } = compare(before, after)?;
-    super::partition::check_rows_stay(before, &differing)?;
-    let mut copies = Vec::new();
-    let mut copied = BTreeMap::new();
+    super::partition::check_partitioning_unaffected(before, &differing)?;
+    let mut shadows = Vec::new();
+    let mut shadow_offsets = BTreeMap::new();
     for change in changes {
         let (offset, new) = (change.old.offset, change.new);
-        if change.copies {
-            let copy = add_copy(before, offset, new, zone);
-            copied.insert(offset, copy.offset);
-            restore_into_shadow(before, new.id, copy.id);
-            copies.push(stand_in(
+        if change.needs_shadow {
+            let shadow = add_shadow_column(before, offset, new, zone);
+            shadow_offsets.insert(offset, shadow.offset);
+            restore_into_shadow(before, new.id, shadow.id);
+            shadows.push(shadow_subjob(
                 AlterAction::AddColumn {
-                    column: Box::new(copy.clone()),
+                    column: Box::new(shadow.clone()),
                     position: None,
                     if_not_exists: false,
                 },
                 ResolvedIds {
-                    column_id: Some(copy.id),
+                    column_id: Some(shadow.id),
                     ..ResolvedIds::default()
                 },
                 new.id,
             ));
         } else {
             let column = &mut before.columns[offset];
-            column.changing_type = change.looks.then(|| new.field_type.clone());
+            column.changing_type = change.needs_validation.then(|| new.field_type.clone());
             if !column.is_generated() {
                 begin_new_members(column, &new.field_type);
             }
         }
     }
-    copy_checks(before, after, &differing);
+    add_shadow_checks(before, after, &differing);
     // List the shadow indexes before the shadow columns, because each index must replace its original while
     // the shadow columns that it covers are still separate from their originals.
-    let mut all = copy_indexes(before, after, &copied, &differing, subjobs, job)?;
-    all.append(&mut copies);
+    let mut all = add_shadow_indexes(before, after, &shadow_offsets, &differing, subjobs, job)?;
+    all.append(&mut shadows);
     Ok(all)
 }
 
-fn stand_in(action: AlterAction, about: ResolvedIds, of: i64) -> SubJob {
+fn shadow_subjob(action: AlterAction, ids: ResolvedIds, original_id: i64) -> SubJob {
     SubJob {
-        shadow_of: Some(of),
-        ..SubJob::new(action, about, None)
+        shadow_of: Some(original_id),
+        ..SubJob::new(action, ids, None)
     }
 }
 
 /// Clears the temporary state of type changes after the change is published or rolled back.
-pub(super) fn end_retype(table: &mut TableInfo) {
+pub(super) fn end_type_changes(table: &mut TableInfo) {
     for column in &mut table.columns {
         column.changing_type = None;
         column.remove_unpublished_members();
@@ -113,29 +113,29 @@ pub(super) fn end_retype(table: &mut TableInfo) {
 
 /// Adds a write-only copy of each enforced CHECK constraint that reads a changed column, so that the
 /// constraint is also enforced on the new values.
-fn copy_checks(before: &mut TableInfo, after: &TableInfo, differing: &BTreeSet<String>) {
+fn add_shadow_checks(before: &mut TableInfo, after: &TableInfo, differing: &BTreeSet<String>) {
     let Checks { list, max_id } = &mut before.checks;
-    let concerned = |check: &&CheckInfo| {
+    let is_affected = |check: &&CheckInfo| {
         check.enforced
             && after
                 .checks
                 .find(&check.name.lower)
-                .is_some_and(|kept| kept.enforced && kept.id == check.id)
+                .is_some_and(|final_check| final_check.enforced && final_check.id == check.id)
             && check.columns.iter().any(|read| differing.contains(&read.lower))
     };
-    for mut copy in list.iter().filter(concerned).cloned().collect::<Vec<_>>() {
+    for mut shadow in list.iter().filter(is_affected).cloned().collect::<Vec<_>>() {
         *max_id += 1;
-        copy.id = *max_id;
-        copy.state = SchemaState::WriteOnly;
-        list.push(copy);
+        shadow.id = *max_id;
+        shadow.state = SchemaState::WriteOnly;
+        list.push(shadow);
     }
 }
 
 /// Adds the shadow column for the column at `offset`, whose final definition is `new`. The shadow column has
 /// the real column name so that error messages show it. Lookups by name still find the original, which comes
 /// first.
-fn add_copy(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zone: &str) -> ColumnInfo {
-    let of = &table.columns[offset];
+fn add_shadow_column(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zone: &str) -> ColumnInfo {
+    let original = &table.columns[offset];
     let mut field_type = new.field_type.clone();
     for flag in [
         FieldFlags::PRI_KEY,
@@ -149,14 +149,14 @@ fn add_copy(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zone: &str) 
     let generated = match new.is_generated() {
         true => new.generated.clone(),
         false => GeneratedColumnInfo {
-            expression: converted(of, &field_type, zone),
+            expression: conversion_expression(original, &field_type, zone),
             stored: true,
-            reads: [(of.name.lower.clone(), GoSetMember {})].into(),
+            reads: [(original.name.lower.clone(), GoSetMember {})].into(),
             hidden: false,
         },
     };
     table.max_col_id += 1;
-    let copy = ColumnInfo {
+    let shadow = ColumnInfo {
         id: table.max_col_id,
         name: new.name.clone(),
         offset: table.columns.len(),
@@ -179,101 +179,119 @@ fn add_copy(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zone: &str) 
         invisible: false,
         unknown: Default::default(),
     };
-    table.columns.push(copy.clone());
-    copy
+    table.columns.push(shadow.clone());
+    shadow
 }
 
 /// Returns the SQL expression that yields the column's current value for a shadow column of type `ty`.
-pub(super) fn converted(column: &ColumnInfo, ty: &FieldType, zone: &str) -> String {
+pub(super) fn conversion_expression(column: &ColumnInfo, ty: &FieldType, zone: &str) -> String {
     let mut name = format!(
         "`{OLD_VERSION_QUALIFIER}`.`{}`",
         column.name.original.replace('`', "``")
     );
-    let is_instant = |ty: &FieldType| ty.tp == TypeCode::Timestamp;
-    if is_instant(ty) && !column.field_type.is_time() {
+    let is_timestamp = |ty: &FieldType| ty.tp == TypeCode::Timestamp;
+    if is_timestamp(ty) && !column.field_type.is_time() {
         name = format!("CAST({name} AS DATETIME({}))", ty.decimal.clamp(0, 6));
     }
-    let moved = |what: &str, from: &str, to: &str| format!("CONVERT_TZ({what}, '{from}', '{to}')");
+    let convert_tz = |what: &str, from: &str, to: &str| format!("CONVERT_TZ({what}, '{from}', '{to}')");
     // CONVERT_TZ returns NULL for the zero date, which is the same in every time zone, so fall back to the
     // original value.
-    let or_as_it_is = |value: String| format!("COALESCE({value}, {name})");
+    let or_original = |value: String| format!("COALESCE({value}, {name})");
     // Expressions in table definitions see TIMESTAMP values in UTC.
-    match (is_instant(&column.field_type), is_instant(ty)) {
-        (true, false) => or_as_it_is(moved(&name, "+00:00", zone)),
+    match (is_timestamp(&column.field_type), is_timestamp(ty)) {
+        (true, false) => or_original(convert_tz(&name, "+00:00", zone)),
         (false, true) => {
             // CONVERT_TZ does not convert a time before the minimum TIMESTAMP. In a zone east of UTC, the
             // unconverted local time could be mistaken for a valid UTC TIMESTAMP, so the zone offset is
             // subtracted explicitly.
             let first = "'1970-01-01 00:00:01'";
-            let (first_here, in_utc) = (moved(first, "+00:00", zone), moved(&name, zone, "+00:00"));
-            let early = format!("TIMESTAMPADD(SECOND, TIMESTAMPDIFF(SECOND, {first_here}, {first}), {name})");
-            or_as_it_is(format!("IF({name} < {first_here}, {early}, {in_utc})"))
+            let (first_in_zone, in_utc) = (
+                convert_tz(first, "+00:00", zone),
+                convert_tz(&name, zone, "+00:00"),
+            );
+            let early =
+                format!("TIMESTAMPADD(SECOND, TIMESTAMPDIFF(SECOND, {first_in_zone}, {first}), {name})");
+            or_original(format!("IF({name} < {first_in_zone}, {early}, {in_utc})"))
         }
         _ => name,
     }
 }
 
 /// Adds a shadow index for each index that the statement rebuilds, or whose entries change because one of its
-/// columns is converted or dropped, or because the clustered primary key is removed. `copied` maps the offset of
-/// each converted column to the offset of its shadow column.
-fn copy_indexes(
+/// columns is converted or dropped, or because the clustered primary key is removed. `shadow_offsets` maps
+/// the offset of each converted column to the offset of its shadow column.
+fn add_shadow_indexes(
     before: &mut TableInfo,
     after: &TableInfo,
-    copied: &BTreeMap<usize, usize>,
+    shadow_offsets: &BTreeMap<usize, usize>,
     differing: &BTreeSet<String>,
     subjobs: &[SubJob],
     job: JobId,
 ) -> Result<Vec<SubJob>> {
     let leaves_key = leaves_clustered_key(before, after);
-    let all_anew = leaves_key && before.is_common_handle;
-    let mut copies = Vec::new();
+    let rebuilds_all = leaves_key && before.is_common_handle;
+    let mut shadows = Vec::new();
     // Iterate over the final table definition, so that indexes that the same statement drops get no shadow
     // copy.
-    for kept in &after.indexes {
-        if before.kept_index(kept.id).is_some() {
+    for final_index in &after.indexes {
+        if before.kept_index(final_index.id).is_some() {
             // An index that was dropped and retained for undo is restored as it is, so it needs no shadow
             // copy.
             continue;
         }
-        let known = before.indexes.iter().position(|index| index.id == kept.id);
-        let mut index = known.map_or(kept, |at| &before.indexes[at]).clone();
+        let known = before.indexes.iter().position(|index| index.id == final_index.id);
+        let mut index = known.map_or(final_index, |at| &before.indexes[at]).clone();
         let is_new = index.state != SchemaState::Public;
         // Recompute the key format version of a global index. Even a unique index may need the partition id
         // in its keys, because entries that contain NULL have the row id in their key, and row ids can repeat
         // across partitions.
-        let global = over_partitions(after, kept.is_global(), kept.unique, &kept.columns);
+        let global = global_index_info(
+            after,
+            final_index.is_global(),
+            final_index.unique,
+            &final_index.columns,
+        );
         let is_rebuilt = |subjob: &SubJob| {
-            matches!(subjob.action, AlterAction::RebuildIndex { .. }) && subjob.index_id == Some(kept.id)
+            matches!(subjob.action, AlterAction::RebuildIndex { .. })
+                && subjob.index_id == Some(final_index.id)
         };
-        if known.is_some() && !is_new && !all_anew && !subjobs.iter().any(is_rebuilt) {
-            let is_copied = index.columns.iter().any(|part| copied.contains_key(&part.offset));
-            let has_others = condition_reads(after, kept)?.any(|name| differing.contains(&name));
-            let is_laid_out_alike = global.version <= index.global.version;
-            if !is_copied && !has_others && is_laid_out_alike && kept.columns.len() == index.columns.len() {
+        if known.is_some() && !is_new && !rebuilds_all && !subjobs.iter().any(is_rebuilt) {
+            let is_copied = index
+                .columns
+                .iter()
+                .any(|part| shadow_offsets.contains_key(&part.offset));
+            let condition_differs =
+                condition_reads(after, final_index)?.any(|name| differing.contains(&name));
+            let has_same_layout = global.version <= index.global.version;
+            if !is_copied
+                && !condition_differs
+                && has_same_layout
+                && final_index.columns.len() == index.columns.len()
+            {
                 continue;
             }
         }
-        index.columns = parts_in(before, after, kept, copied)?;
+        index.columns = map_index_parts(before, after, final_index, shadow_offsets)?;
         index.global.version = index.global.version.max(global.version);
         // If the job removes the clustered primary key, do not mark the new index as primary yet, because the
         // clustered key is still the table's primary key while the index is built.
         index.primary &= !leaves_key;
-        index.value_version = if all_anew { 2 } else { 1 };
+        index.value_version = if rebuilds_all { 2 } else { 1 };
         if let Some(at) = known.filter(|_| is_new) {
             // An index that this statement adds needs no shadow copy and is redefined in place.
             before.indexes[at] = index;
             continue;
         }
-        index.name = kept.name.clone();
+        index.name = final_index.name.clone();
         index.state = SchemaState::DeleteOnly;
         index.building_job = Some(job);
         index.readable_since = 0;
         index.reset_entry_rules();
         let spec = IndexSpec {
-            name: Some(kept.name.clone()),
+            name: Some(final_index.name.clone()),
             columns: Vec::new(),
             unique: index.unique,
-            primary: kept.primary,
+            primary: final_index.primary,
             invisible: index.invisible,
             comment: index.comment.clone(),
             condition: None,
@@ -289,60 +307,60 @@ fn copy_indexes(
             before.max_idx_id += 1;
             index.id = before.max_idx_id;
         }
-        let about = ResolvedIds {
+        let ids = ResolvedIds {
             index_id: Some(index.id),
             ..ResolvedIds::default()
         };
         let action = AlterAction::AddIndex(spec);
-        copies.push(match known {
-            Some(_) => stand_in(action, about, kept.id),
+        shadows.push(match known {
+            Some(_) => shadow_subjob(action, ids, final_index.id),
             // This index replaces the clustered primary key. That key had no index entries to replace, so the
             // index is built as an ordinary new index rather than as a shadow copy.
-            None => SubJob::new(action, about, None),
+            None => SubJob::new(action, ids, None),
         });
         before.indexes.push(index);
     }
-    Ok(copies)
+    Ok(shadows)
 }
 
 /// Maps the key parts of an index in the final definition `after` to the columns of the current definition
 /// `before`. A column that is being converted maps to its shadow column, which holds the converted values.
-fn parts_in(
+fn map_index_parts(
     before: &TableInfo,
     after: &TableInfo,
     index: &IndexInfo,
-    copied: &BTreeMap<usize, usize>,
+    shadow_offsets: &BTreeMap<usize, usize>,
 ) -> Result<Vec<IndexColumn>> {
     let mut parts = index.columns.clone();
     for part in &mut parts {
         let ColumnInfo {
             id, ref field_type, ..
         } = after.columns[part.offset];
-        let own = before.columns.iter().position(|column| column.id == id);
-        let own =
-            own.ok_or_else(|| DdlError::bug(format!("indexed column {id} is missing from the table")))?;
-        part.offset = copied.get(&own).copied().unwrap_or(own);
+        let original = before.columns.iter().position(|column| column.id == id);
+        let original = original
+            .ok_or_else(|| DdlError::bug(format!("indexed column {id} is missing from the table")))?;
+        part.offset = shadow_offsets.get(&original).copied().unwrap_or(original);
         part.name = before.columns[part.offset].name.clone();
-        part.length = length_in(part.length, field_type);
+        part.length = prefix_length_for(part.length, field_type);
     }
     Ok(parts)
 }
 
 /// Returns the prefix length of an index part for a column of type `ty`, or -1 if the prefix covers the whole
 /// column.
-pub(super) fn length_in(length: i32, ty: &FieldType) -> i32 {
+pub(super) fn prefix_length_for(length: i32, ty: &FieldType) -> i32 {
     match ty.is_string() && (ty.is_blob() || length < ty.flen) {
         true => length,
         false => -1,
     }
 }
 
-/// Swaps a shadow column or index into place, so that the original with id `of` uses the shadow's values or
-/// entries from now on.
-pub(super) fn settle_copy(table: &mut TableInfo, subjob: &SubJob, of: i64) -> Result<()> {
-    let gone = || {
+/// Swaps a shadow column or index into place, so that the original with id `original_id` uses the shadow's
+/// values or entries from now on.
+pub(super) fn publish_shadow(table: &mut TableInfo, subjob: &SubJob, original_id: i64) -> Result<()> {
+    let missing = || {
         DdlError::bug(format!(
-            "column or index {of}, or the shadow copy built to replace it, is missing from the table"
+            "column or index {original_id}, or the shadow copy built to replace it, is missing from the table"
         ))
     };
     if let Some(id) = subjob.added_index() {
@@ -350,34 +368,34 @@ pub(super) fn settle_copy(table: &mut TableInfo, subjob: &SubJob, of: i64) -> Re
             .indexes
             .iter()
             .position(|index| index.id == id)
-            .ok_or_else(gone)?;
-        let copy = table.indexes.remove(at);
+            .ok_or_else(missing)?;
+        let shadow = table.indexes.remove(at);
         let index = table
             .indexes
             .iter_mut()
-            .find(|index| index.id == of)
-            .ok_or_else(gone)?;
-        index.id = copy.id;
-        index.value_version = copy.value_version;
-        index.global = copy.global;
-        (index.vector, index.has_cells) = (copy.vector, copy.has_cells);
-        index.columns = copy.columns;
+            .find(|index| index.id == original_id)
+            .ok_or_else(missing)?;
+        index.id = shadow.id;
+        index.value_version = shadow.value_version;
+        index.global = shadow.global;
+        (index.vector, index.has_cells) = (shadow.vector, shadow.has_cells);
+        index.columns = shadow.columns;
         return Ok(());
     }
     let position = |id: ColumnId| table.columns.iter().position(|column| column.id == id);
-    let (copy, own) = subjob
+    let (shadow, original) = subjob
         .added_column()
         .and_then(position)
-        .zip(position(of))
-        .ok_or_else(gone)?;
+        .zip(position(original_id))
+        .ok_or_else(missing)?;
     for part in table.indexes.iter_mut().flat_map(|index| &mut index.columns) {
-        if part.offset == copy {
-            part.offset = own;
+        if part.offset == shadow {
+            part.offset = original;
         }
     }
-    table.columns[own].first_id.get_or_insert(of);
-    table.columns[own].id = table.columns[copy].id;
-    table.columns[own].origin_default = None;
-    table.columns[copy].id = of;
-    remove_column(table, Some(of))
+    table.columns[original].first_id.get_or_insert(original_id);
+    table.columns[original].id = table.columns[shadow].id;
+    table.columns[original].origin_default = None;
+    table.columns[shadow].id = original_id;
+    remove_column(table, Some(original_id))
 }

@@ -48,12 +48,12 @@ fn is_in_clustered_key(table: &TableInfo, column: &ColumnInfo) -> bool {
 /// Returns whether the new column definitions would change the encoding of the clustered key.
 pub(super) fn changes_clustered_key(before: &TableInfo, after: &TableInfo) -> Result<bool> {
     let changes = compare(before, after)?.changes;
-    let mut copied = changes.iter().filter(|change| change.copies);
+    let mut copied = changes.iter().filter(|change| change.needs_shadow);
     Ok(copied.any(|change| is_in_clustered_key(before, &change.old)))
 }
 
 /// Turns the clustered primary key of the table definition `after` into an ordinary index with the given id.
-pub(super) fn make_key_plain(after: &mut TableInfo, id: IndexId) {
+pub(super) fn make_key_nonclustered(after: &mut TableInfo, id: IndexId) {
     after.max_idx_id = id;
     if let Some(column) = after.handle_column() {
         let part = IndexColumn {
@@ -100,11 +100,11 @@ pub(super) fn make_key_plain(after: &mut TableInfo, id: IndexId) {
 /// Removes references to indexes that do not exist in `table` from the subjobs. They arise when the statement
 /// drops a clustered primary key, which was turned into an ordinary index only in the preview of the final
 /// table.
-pub(super) fn forget_unmade(table: &TableInfo, subjobs: &mut [SubJob]) {
-    let is_there = |id: &IndexId| table.index_by_id(*id).is_some();
+pub(super) fn remove_missing_index_ids(table: &TableInfo, subjobs: &mut [SubJob]) {
+    let exists = |id: &IndexId| table.index_by_id(*id).is_some();
     for subjob in subjobs {
-        subjob.index_id = subjob.index_id.filter(is_there);
-        subjob.index_ids.retain(is_there);
+        subjob.index_id = subjob.index_id.filter(exists);
+        subjob.index_ids.retain(exists);
     }
 }
 

@@ -36,7 +36,7 @@ use plan::find_table;
 use record::RenamedTable;
 pub use record::ReversibleChange;
 pub use renames::net_renames;
-pub use snapshot::{TableChange, spec_of};
+pub use snapshot::{TableChange, index_spec};
 
 /// Plans the undo of `changes`, which a job on the table `table` has recorded. Fails with `CannotUndo` if a
 /// later change conflicts with it. The planned statement has yet to be validated.

@@ -44,7 +44,7 @@ fn in_schema(schema: &Name, table: &Name) -> InvolvedObject {
 impl ProgramChange {
     /// Returns the table of a trigger. A routine or event involves its database with an empty table name, so
     /// its job waits for jobs on the whole database and on other programs, but not for jobs on tables.
-    fn involving(&self) -> Vec<InvolvedObject> {
+    fn involved_objects(&self) -> Vec<InvolvedObject> {
         let table = self.table().cloned().unwrap_or_default();
         self.schemas().map(|schema| in_schema(schema, &table)).collect()
     }
@@ -57,7 +57,7 @@ impl DdlStatement {
     }
 
     /// Returns the job that this statement undoes, if an earlier release has queued it as an undo.
-    pub fn released_undo(&self) -> Option<JobId> {
+    pub fn legacy_undo_target(&self) -> Option<JobId> {
         let DdlStatement::AlterTable { actions, .. } = self else {
             return None;
         };
@@ -138,12 +138,12 @@ impl DdlStatement {
             | DdlStatement::RenameTables { .. } => true,
             DdlStatement::AlterPartitions { change, .. } => !change.copies_rows() && !self.is_exchange(),
             DdlStatement::Program(change) => change.table().is_some(),
-            _ => self.is_about_locks() && !self.unlocks(),
+            _ => self.changes_only_locks() && !self.unlocks(),
         }
     }
 
     /// Returns whether the statement changes only table locks or the read-only mode, and no table definition.
-    pub fn is_about_locks(&self) -> bool {
+    pub fn changes_only_locks(&self) -> bool {
         matches!(
             self,
             DdlStatement::LockTables { .. }
@@ -158,7 +158,7 @@ impl DdlStatement {
     }
 
     /// Returns whether the statement takes only read locks, which are compatible with each other.
-    pub fn locks_to_read(&self) -> bool {
+    pub fn takes_only_read_locks(&self) -> bool {
         match self {
             DdlStatement::LockTables { tables } => tables.iter().all(|(_, mode)| *mode == LockMode::Read),
             DdlStatement::LockAllTables => true,
@@ -168,7 +168,7 @@ impl DdlStatement {
 
     /// Returns every database and table that the statement names. Jobs that share one of them run in queue
     /// order.
-    pub fn involving(&self) -> Vec<InvolvedObject> {
+    pub fn involved_objects(&self) -> Vec<InvolvedObject> {
         let database = |name: &Name| InvolvedObject {
             schema: name.lower.clone(),
             table: None,
@@ -197,21 +197,21 @@ impl DdlStatement {
                 table: name, like, ..
             } => vec![table(name), table(like)],
             DdlStatement::AdoptTables(adopt) => {
-                let tables = adopt.tables.iter().map(|one| InvolvedObject {
-                    schema: one.schema.lower.clone(),
-                    table: Some(one.table.name.lower.clone()),
+                let tables = adopt.tables.iter().map(|adopted| InvolvedObject {
+                    schema: adopted.schema.lower.clone(),
+                    table: Some(adopted.table.name.lower.clone()),
                 });
                 // List each database with an empty table name. No table has that name, so the job is queued
                 // only behind jobs on the whole database, and not behind jobs on its other tables.
-                let databases = adopt.databases.iter().map(|one| InvolvedObject {
+                let databases = adopt.databases.iter().map(|adopted| InvolvedObject {
                     table: Some(String::new()),
-                    ..database(&one.name)
+                    ..database(&adopted.name)
                 });
                 databases.chain(tables).collect()
             }
             DdlStatement::ReplaceTable(copy) => vec![in_schema(&copy.schema, &copy.table.name)],
             DdlStatement::CreateView(create) => vec![in_schema(&create.schema, &create.view.name)],
-            DdlStatement::Program(change) => change.involving(),
+            DdlStatement::Program(change) => change.involved_objects(),
             DdlStatement::DropTables { tables, .. }
             | DdlStatement::DropViews { views: tables, .. }
             | DdlStatement::DropSequences {
@@ -262,7 +262,7 @@ impl DdlStatement {
 
     /// Returns whether the statement may also change tables that are related by foreign keys to the tables
     /// that it names.
-    pub fn changes_relatives(&self) -> bool {
+    pub fn affects_related_tables(&self) -> bool {
         match self {
             DdlStatement::CreateTable(_)
             | DdlStatement::CreateTableLike { .. }
@@ -295,7 +295,7 @@ impl DdlStatement {
 
     /// Returns the database and table names under which the job is displayed.
     pub fn subject(&self) -> (String, String) {
-        let of = |name: &TableName| (name.schema.original.clone(), name.table.original.clone());
+        let names = |name: &TableName| (name.schema.original.clone(), name.table.original.clone());
         match self {
             DdlStatement::CreateDatabase { name, .. }
             | DdlStatement::AlterDatabase { name, .. }
@@ -304,7 +304,7 @@ impl DdlStatement {
             DdlStatement::CreateTable(create) => {
                 (create.schema.original.clone(), create.table.name.original.clone())
             }
-            DdlStatement::ImportInto(import) => of(&import.table),
+            DdlStatement::ImportInto(import) => names(&import.table),
             DdlStatement::Program(change) => {
                 let table = change.table().cloned().unwrap_or_default();
                 (change.schema.original.clone(), table.original)
@@ -314,11 +314,16 @@ impl DdlStatement {
             | DdlStatement::AlterPartitions { table, .. }
             | DdlStatement::CreateSequence { sequence: table, .. }
             | DdlStatement::AlterSequence { sequence: table, .. }
-            | DdlStatement::AlterTable { table, .. } => of(table),
+            | DdlStatement::AlterTable { table, .. } => names(table),
             DdlStatement::AdoptTables(adopt) => adopt
                 .tables
                 .first()
-                .map(|one| (one.schema.original.clone(), one.table.name.original.clone()))
+                .map(|adopted| {
+                    (
+                        adopted.schema.original.clone(),
+                        adopted.table.name.original.clone(),
+                    )
+                })
                 .unwrap_or_default(),
             DdlStatement::ReplaceTable(copy) => {
                 (copy.schema.original.clone(), copy.table.name.original.clone())
@@ -330,15 +335,15 @@ impl DdlStatement {
             | DdlStatement::DropViews { views: tables, .. }
             | DdlStatement::DropSequences {
                 sequences: tables, ..
-            } => tables.first().map(of).unwrap_or_default(),
+            } => tables.first().map(names).unwrap_or_default(),
             DdlStatement::RecoverTable { table, to, .. } => {
-                to.as_ref().or(table.as_ref()).map(of).unwrap_or_default()
+                to.as_ref().or(table.as_ref()).map(names).unwrap_or_default()
             }
             DdlStatement::RenameTables { renames } => {
-                renames.first().map(|(_, to)| of(to)).unwrap_or_default()
+                renames.first().map(|(_, to)| names(to)).unwrap_or_default()
             }
             DdlStatement::LockTables { tables } => {
-                tables.first().map(|(name, _)| of(name)).unwrap_or_default()
+                tables.first().map(|(name, _)| names(name)).unwrap_or_default()
             }
             DdlStatement::LockAllTables
             | DdlStatement::UnlockTables { .. }

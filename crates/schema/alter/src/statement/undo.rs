@@ -31,7 +31,7 @@ impl UndoTarget {
     }
 
     /// Returns the error because of which `rule` is left out, if it is.
-    pub fn omits(&self, rule: ColumnRule) -> Option<&str> {
+    pub fn omission_reason(&self, rule: ColumnRule) -> Option<&str> {
         let found = self.omitted.iter().find(|(omitted, _)| *omitted == rule);
         found.map(|(_, error)| error.as_str())
     }

@@ -17,7 +17,7 @@ impl Job {
     /// call is not covered, but each step reads the tables from the store and so still sees the other job's
     /// changes.
     pub(crate) fn involve_relatives(&mut self, view: &SchemaView) {
-        if !self.statement.changes_relatives() {
+        if !self.statement.affects_related_tables() {
             return;
         }
         let mut relatives = Vec::new();
@@ -60,7 +60,7 @@ impl Job {
     /// Returns the name of the server's read-only option that forbids this job, if any.
     pub(crate) fn forbidden_by(&self, read_only: ReadOnly) -> Option<&'static str> {
         match read_only {
-            _ if self.statement.is_about_locks() || self.origin.is_replicated() => None,
+            _ if self.statement.changes_only_locks() || self.origin.is_replicated() => None,
             ReadOnly::Off => None,
             ReadOnly::Users if self.by_administrator => None,
             ReadOnly::Users => Some("read-only"),
@@ -90,10 +90,10 @@ impl Job {
         // that has locked its tables.
         let is_still = other.is_postponed()
             || other.state == JobState::Paused
-            || (other.state == JobState::Queueing && !other.statement.is_about_locks());
+            || (other.state == JobState::Queueing && !other.statement.changes_only_locks());
         // A request for read locks, such as a dump makes, does not wait for a job that is postponed or held
         // up by read-only mode, because only an operator can let that job continue.
-        let is_passed = self.statement.locks_to_read()
+        let is_passed = self.statement.takes_only_read_locks()
             && (other.is_postponed() || other.read_only_blocker(view).is_some());
         let sleeps = is_passed || (is_still && self.involving == [InvolvedObject::everything()]);
         is_first && !sleeps && self.conflicts_with(other) && !self.overtakes(other, view)
@@ -107,7 +107,7 @@ impl Job {
             return false;
         };
         view.locks().any(|lock| lock.is_held_by_session(session))
-            && (other.stage == JobStage::Begin || self.statement.is_about_locks())
+            && (other.stage == JobStage::Begin || self.statement.changes_only_locks())
             && !other.lockers(view).is_empty()
     }
 
@@ -159,7 +159,7 @@ impl Job {
                 let there = view.table(&table.schema.lower, &table.table.lower);
                 there.is_none_or(|there| there.id != lock.table_id)
             }
-            statement => statement.locks_to_read(),
+            statement => statement.takes_only_read_locks(),
         };
         only_reads && lock.mode == LockMode::Read
     }

@@ -1,7 +1,7 @@
 //! Builds the model's table definitions before, during and after the job.
 
 use ilmenite_alter::schema::{
-    begin_alter, build_table, change_row_keys, keep_dropped, leaves_clustered_key, publish_alter,
+    begin_alter, build_table, change_row_keys, leaves_clustered_key, publish_alter, retain_dropped_indexes,
 };
 use ilmenite_alter::{AlterAction, CreateTable, IndexPart, IndexSpec};
 use ilmenite_catalog::{ColumnInfo, Name, SchemaState, TableInfo};
@@ -142,7 +142,7 @@ pub(super) fn versions(model: ModelCheckConfig) -> Vec<TableInfo> {
             let mut table = versions[versions.len() - 1].clone();
             let (mut subjobs, _) = begin_alter(&mut table, job, &[action], "+00:00").unwrap();
             publish_alter(&mut table, &subjobs).unwrap();
-            keep_dropped(&mut table, &mut subjobs, job, u64::MAX);
+            retain_dropped_indexes(&mut table, &mut subjobs, job, u64::MAX);
             versions.push(table);
         }
     }

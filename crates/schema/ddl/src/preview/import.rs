@@ -106,7 +106,7 @@ pub(crate) async fn preview_import(
             );
             DdlError::from(Error::import_precheck_failed(said))
         });
-    let duplicate = conflicts.first.filter(|_| !import.resolves());
+    let duplicate = conflicts.first.filter(|_| !import.resolves_duplicates());
     Ok(ImportPreview {
         table: table.id,
         in_place: job.imports_in_place(),
@@ -186,7 +186,9 @@ fn times_as_much(import: &ImportInto, share: f64) -> (f64, usize) {
     };
     let (mut bytes, mut others) = (0_u64, 0_usize);
     for file in import.files.iter().filter(|file| file.bytes > 0) {
-        match file.packing().1.is_some() == first.packing().1.is_some() {
+        match file.split_compression_extension().1.is_some()
+            == first.split_compression_extension().1.is_some()
+        {
             true => bytes += file.bytes,
             false => others += 1,
         }

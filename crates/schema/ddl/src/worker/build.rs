@@ -106,7 +106,7 @@ impl Worker {
             None => here().filter(|id| !id.is_empty()),
         };
         let kind = match job.statement.import() {
-            Some(import) if import.resolves() => RESOLVING_KIND,
+            Some(import) if import.resolves_duplicates() => RESOLVING_KIND,
             _ if job.layout.is_some() => SHUFFLING_KIND,
             _ => BACKFILL_KIND,
         };

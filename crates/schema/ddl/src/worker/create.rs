@@ -1,6 +1,6 @@
 //! The job steps for CREATE TABLE and TRUNCATE TABLE, including the linking of foreign keys.
 
-use ilmenite_alter::schema::{build_table, check_referential_actions, forget_row_keys, index_warnings};
+use ilmenite_alter::schema::{build_table, check_referential_actions, index_warnings, reset_row_keys};
 use ilmenite_alter::{CreateTable, DdlError, Result, TableName};
 use ilmenite_catalog::{SchemaInfo, SchemaState, TableInfo};
 
@@ -72,7 +72,7 @@ impl Step<'_> {
         new.retained_indexes.clear();
         self.end_undo_windows(&mut new, "truncated");
         new.kept_columns.clear();
-        forget_row_keys(&mut new);
+        reset_row_keys(&mut new);
         new.foreign_keys.referred_by.clear();
         for key in &mut new.foreign_keys.own {
             key.parent = None;

@@ -1,7 +1,7 @@
 //! Maintains the foreign key links between tables within one job step. A table and its related tables change
 //! in one transaction and one schema version, so no node ever sees only one side of a link.
 
-use ilmenite_alter::schema::{own_path, rename_constraints, tie};
+use ilmenite_alter::schema::{child_key_path, link_foreign_key, rename_constraints};
 use ilmenite_alter::{DdlError, DdlStatement, Result, TableName};
 use ilmenite_catalog::{
     ColumnInfo, ForeignKey, ForeignKeyBackReference, IndexInfo, Name, SchemaInfo, SchemaState, TableId,
@@ -293,13 +293,14 @@ impl Step<'_> {
                 }
             };
             let Some(parent) = parent else {
-                own_path(table, &key).map_err(|e| index_needed(e, before, table))?;
+                child_key_path(table, &key).map_err(|e| index_needed(e, before, table))?;
                 continue;
             };
             let relative = relatives.iter_mut().find(|(_, t)| t.id == parent);
             let parent = relative.as_ref().map_or(&*table, |(_, parent)| parent);
             let may_convert = self.may_convert() && !is_new(self.job, &key);
-            let tied = tie(table, &key, parent, may_convert).map_err(|e| index_needed(e, before, table));
+            let tied = link_foreign_key(table, &key, parent, may_convert)
+                .map_err(|e| index_needed(e, before, table));
             let (linked, referral) = tied?;
             table.foreign_keys.own[at] = linked;
             let referred_by = match relative {
@@ -338,8 +339,8 @@ impl Step<'_> {
                 };
                 *name = column.ok_or_else(gone)?.name.clone();
             }
-            let (key, referral) =
-                tie(child, &key, table, self.may_convert()).map_err(|e| index_needed(e, before, table))?;
+            let (key, referral) = link_foreign_key(child, &key, table, self.may_convert())
+                .map_err(|e| index_needed(e, before, table))?;
             child.foreign_keys.own[place] = key;
             table.foreign_keys.referred_by[at] = referral;
         }
@@ -362,7 +363,7 @@ fn link_unresolved(
             && key.ref_schema.lower == schema.name.lower
             && key.ref_table.lower == table.name.lower
         {
-            let (linked, referral) = tie(child, key, table, may_convert)?;
+            let (linked, referral) = link_foreign_key(child, key, table, may_convert)?;
             child.foreign_keys.own[at] = linked;
             table.foreign_keys.referred_by.push(referral);
         }

@@ -283,7 +283,11 @@ impl Step<'_> {
             import.state.pending_ts = Some(self.job.snapshot);
             // The existing rows stay where they are. They are read only if the import resolves duplicates, to
             // find the imported rows that share a key with them.
-            import.state.with_rows = if import.resolves() { with_rows } else { Vec::new() };
+            import.state.with_rows = if import.resolves_duplicates() {
+                with_rows
+            } else {
+                Vec::new()
+            };
         }
         Ok(table)
     }

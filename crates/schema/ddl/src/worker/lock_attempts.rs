@@ -99,7 +99,7 @@ impl Worker {
             self.catalog.refresh().await?;
         }
         let held = StepLocks::new(self.catalog.view(), job).held(attempted_mode(job));
-        let deadline = (!held.is_empty() && !job.statement.is_about_locks()).then(|| waits.deadline(job));
+        let deadline = (!held.is_empty() && !job.statement.changes_only_locks()).then(|| waits.deadline(job));
         let since = waits.first_attempt.unwrap_or_else(Instant::now);
         let synced = self.wait_synced(job, version, &job.changed_tables, since, live, interrupt);
         if let Some(deadline) = deadline {

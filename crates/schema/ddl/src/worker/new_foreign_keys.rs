@@ -5,7 +5,7 @@
 //! still hidden columns and indexes, a second scan validates the rows, and the publish step makes everything
 //! visible together.
 
-use ilmenite_alter::schema::{SubJob, finished_table, tie};
+use ilmenite_alter::schema::{SubJob, finished_table, link_foreign_key};
 use ilmenite_alter::{DdlError, Result};
 use ilmenite_catalog::{ColumnInfo, ForeignKey, SchemaInfo, SchemaState, TableInfo};
 
@@ -63,7 +63,7 @@ impl Step<'_> {
                 .iter_mut()
                 .find(|(_, parent)| Some(parent.id) == parent_id);
             let parent = other.as_ref().map_or(&finished, |(_, parent)| parent);
-            let (key, referral) = tie(&finished, &key, parent, false)?;
+            let (key, referral) = link_foreign_key(&finished, &key, parent, false)?;
             table.foreign_keys.own.push(key);
             let parent = other.map_or(&mut *table, |(_, parent)| parent);
             parent.foreign_keys.referred_by.push(referral);

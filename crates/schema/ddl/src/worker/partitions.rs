@@ -1,7 +1,7 @@
 //! The job steps that add, drop, truncate, exchange and reorganize partitions. Like a table, a partition is
 //! switched under an exclusive table lock, so two nodes never disagree about which partition holds a row.
 
-use ilmenite_alter::schema::{PartitionExchange, change_partitions, divide, end_exchange};
+use ilmenite_alter::schema::{PartitionExchange, change_partitions, end_exchange, repartitioned_table};
 use ilmenite_alter::{DdlError, PartitionChange, Result, ReversibleChange, TableName};
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{
@@ -151,7 +151,7 @@ impl Step<'_> {
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;
         self.forget_all_kept(&mut table)?;
-        let mut new = divide(&table, change, indexes)?;
+        let mut new = repartitioned_table(&table, change, indexes)?;
         self.names.number_partitions(self.txn, &mut new).await?;
         self.check_cleared(&ranges_only_in(&new, &table)).await?;
         let copied = table.ids_not_in(&new);

@@ -27,7 +27,7 @@ impl Step<'_> {
         self.job.is_outcome_ready = true;
         self.job.session = None;
         let note = Error::ddl_postponed(self.job.id);
-        self.job.warnings.push(JobWarning::of(&note));
+        self.job.warnings.push(JobWarning::from_error(&note));
         Ok(())
     }
 }

@@ -106,7 +106,7 @@ impl Step<'_> {
 
     fn note_not_recovered(&mut self, kind: &str, name: &Name, reason: &str) {
         let note = Error::program_not_recovered(kind, name, reason);
-        self.job.warnings.push(JobWarning::of(&note));
+        self.job.warnings.push(JobWarning::from_error(&note));
     }
 }
 

@@ -2,7 +2,7 @@
 
 use ilmenite_alter::schema::{
     SubJob, begin_renumbering, change_row_keys, cluster_primary_key, clusters_key, finished_table,
-    first_number, forget_row_keys,
+    first_number, reset_row_keys,
 };
 use ilmenite_alter::{AlterAction, DdlError, Result};
 use ilmenite_catalog::{Meta, RepartitionTarget, SchemaInfo, SchemaState, TableId, TableInfo, TargetLayout};
@@ -168,7 +168,7 @@ impl Step<'_> {
         }
         change_row_keys(table, self.job.leaves_key, &self.job.subjobs);
         if handles.is_none() {
-            forget_row_keys(table);
+            reset_row_keys(table);
         }
         Ok(())
     }

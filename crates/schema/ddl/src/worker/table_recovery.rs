@@ -213,7 +213,7 @@ impl Step<'_> {
                 } else {
                     let note =
                         Error::foreign_key_not_recovered(&table.name, key.clause(&schema.name.original));
-                    self.job.warnings.push(JobWarning::of(&note));
+                    self.job.warnings.push(JobWarning::from_error(&note));
                 }
             }
             self.update_foreign_keys(schema, &before, &mut table).await?;

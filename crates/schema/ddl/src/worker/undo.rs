@@ -2,8 +2,8 @@
 //! the undo windows of earlier jobs.
 
 use ilmenite_alter::schema::{
-    ObjectDefinition, PartitioningChange, TableChange, abandon_retention, keep_columns, keep_dropped,
-    track_identities,
+    ObjectDefinition, PartitioningChange, TableChange, abandon_retention, retain_columns,
+    retain_dropped_indexes, track_identities,
 };
 use ilmenite_alter::{
     AlterAction, DdlError, DdlStatement, JobId, JobRequest, JobWarning, Result, ReversibleChange, UndoTarget,
@@ -35,7 +35,7 @@ impl Step<'_> {
         // The job was queued and authorized only for the tables that it named at submission.
         if !plan
             .statement
-            .involving()
+            .involved_objects()
             .iter()
             .all(|object| job.involving.contains(object))
         {
@@ -97,7 +97,7 @@ impl Step<'_> {
         let replaces = self.job.replaces();
         if let Some(undo) = &self.job.undo {
             let dropped_at = (&*self.job.time_zone, self.txn.start_ts().millis());
-            keep_columns(
+            retain_columns(
                 before,
                 table,
                 &self.job.subjobs,
@@ -105,7 +105,7 @@ impl Step<'_> {
                 dropped_at,
             );
             if !replaces {
-                keep_dropped(table, &mut self.job.subjobs, self.job.id, undo.until_ms);
+                retain_dropped_indexes(table, &mut self.job.subjobs, self.job.id, undo.until_ms);
             }
         }
         abandon_retention(table);

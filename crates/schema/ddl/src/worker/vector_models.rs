@@ -74,7 +74,7 @@ impl Step<'_> {
             let message = format!("Index '{}': {}", index.name, index.search_status());
             self.job
                 .warnings
-                .push(JobWarning::of(&ilmenite_error::Error::unknown(message)));
+                .push(JobWarning::from_error(&ilmenite_error::Error::unknown(message)));
         }
         self.names.update_table(self.txn, &schema, &table).await
     }

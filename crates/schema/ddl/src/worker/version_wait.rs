@@ -44,7 +44,7 @@ impl Worker {
         match waited {
             // Lock statements and imports do not wait for read-only transactions, which may still use an
             // older table version. The tables therefore cannot be recorded as up to date on all nodes.
-            Ok(()) if job.statement.is_about_locks() || job.statement.imports() => Ok(()),
+            Ok(()) if job.statement.changes_only_locks() || job.statement.imports() => Ok(()),
             Ok(()) => {
                 // Record the table versions that all nodes now have. They can be taken from the current
                 // schema, because no other job can have changed these tables during the wait.

@@ -19,7 +19,7 @@ pub(super) async fn undo_job(ctx: &mut SessionContext, id: JobId) -> Result<()> 
             code::invalid_use_of_null => ColumnRule::NotNull,
             _ => return Err(error),
         };
-        if target.omits(rule).is_some() {
+        if target.omission_reason(rule).is_some() {
             return Err(error);
         }
         target.omitted.push((rule, error.message.clone()));

@@ -312,7 +312,7 @@ pub(crate) async fn submit_and_wait(ctx: &mut SessionContext, statement: DdlStat
 /// caller put in `request`.
 pub(crate) async fn run_request(ctx: &mut SessionContext, request: JobRequest) -> Result<()> {
     ctx.statement.check()?;
-    let locks = request.statement.is_about_locks();
+    let locks = request.statement.changes_only_locks();
     ctx.interruptible(ilmenite_migrate::check_on_old_server(&ctx.engine, &request))
         .await?;
     let id = ctx.engine.ddl.submit(request).await?;

@@ -55,7 +55,8 @@ pub(super) async fn format_of(
         );
         return Err(Error::import_precheck_failed(said));
     }
-    let has_frame = |file: &SourceFile| format == DataFormat::Parquet || file.packing().1.is_some();
+    let has_frame =
+        |file: &SourceFile| format == DataFormat::Parquet || file.split_compression_extension().1.is_some();
     if let Some(cut) = job.files.iter().find(|file| file.bytes == 0 && has_frame(file)) {
         let said = format!(
             "file '{}' is empty, which is not valid for a Parquet or compressed file",

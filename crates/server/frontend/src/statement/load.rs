@@ -424,7 +424,11 @@ async fn as_import(
     let mut job = job_of(ctx, &import, name, files.uri, files.source).await?;
     job.load_into = Some((table.id, table.update_ts));
     job.creates = is_new(table).then(|| Box::new(table.clone()));
-    match job.files.iter().any(|file| file.packing().1.is_some()) {
+    match job
+        .files
+        .iter()
+        .any(|file| file.split_compression_extension().1.is_some())
+    {
         true => Err(Error::import_precheck_failed(
             "an import would decompress the file because of its extension, but LOAD DATA does not",
         )),

@@ -2,7 +2,7 @@
 //! sessions.
 
 use ilmenite_alter::schema::{
-    begin_alter, build_table, copy_table, finished_table, forget_row_keys, leaves_clustered_key,
+    begin_alter, build_table, copy_table, finished_table, leaves_clustered_key, reset_row_keys,
 };
 use ilmenite_alter::{AlterAction as Action, DdlStatement, PartitionChange};
 use ilmenite_catalog::{ColumnInfo, Name, TableInfo};
@@ -249,7 +249,7 @@ pub(crate) fn altered(
     let (subjobs, after) = begin_alter(&mut new, 0, &actions, "UTC")?;
     let mut new = finished_table(&new, leaves_clustered_key(&old, &after), &subjobs)?;
     // The copy gives all rows new keys.
-    forget_row_keys(&mut new);
+    reset_row_keys(&mut new);
     for note in subjobs.iter().filter_map(|subjob| subjob.skipped.as_ref()) {
         ctx.warnings
             .push(WarningLevel::Note, note.code, note.message.clone());

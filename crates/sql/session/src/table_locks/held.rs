@@ -87,7 +87,7 @@ impl TableLocks {
             }
             then.follow(std::slice::from_ref(rename));
         }
-        for involved in statement.involving() {
+        for involved in statement.involved_objects() {
             let is_new = |(_, to): &(TableName, TableName)| {
                 to.schema.lower == involved.schema && Some(&to.table.lower) == involved.table.as_ref()
             };

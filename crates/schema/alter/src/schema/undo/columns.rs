@@ -29,7 +29,8 @@ impl Merge<'_> {
     pub(super) fn revert_columns(&mut self, moved: &[ColumnId]) -> Result<()> {
         self.name_columns()?;
         let versions = self.snapshots.map(|table| &table.columns);
-        let mut columns = self.objects(versions, moved, |merge, column| merge.reverted_column(column))?;
+        let mut columns =
+            self.merge_objects(versions, moved, |merge, column| merge.reverted_column(column))?;
         self.order_restored(None, &versions.before.order, &mut columns, |column| {
             Some(column.lineage)
         });
@@ -67,7 +68,8 @@ impl Merge<'_> {
                 .filter(|_| converts)
                 .map_or(0, |old| old.id);
             let position = position.filter(|_| moved.contains(&merged.lineage));
-            self.actions.extend(clause(now, column, position, old_id));
+            self.actions
+                .extend(narrowest_clause(now, column, position, old_id));
         }
         self.columns = columns;
         Ok(())
@@ -80,7 +82,7 @@ impl Merge<'_> {
             let names = versions.map(|columns| columns.get(column.lineage).map(|column| &column.name));
             let name = match (names.before, names.after, names.now) {
                 (Some(before), Some(after), Some(now)) => {
-                    self.attribute("name", after, Versions { before, after, now })?
+                    self.merge_attribute("name", after, Versions { before, after, now })?
                 }
                 (_, None, Some(name)) | (Some(name), None, None) => name,
                 _ => continue,
@@ -89,7 +91,9 @@ impl Merge<'_> {
         }
         let mut seen = std::collections::BTreeSet::new();
         match self.column_names.values().find(|name| !seen.insert(&name.lower)) {
-            Some(name) => Err(self.refuse(format!("another column is named '{name}' now; rename it first"))),
+            Some(name) => {
+                Err(self.cannot_undo_error(format!("another column is named '{name}' now; rename it first")))
+            }
             None => Ok(()),
         }
     }
@@ -99,7 +103,7 @@ impl Merge<'_> {
         let name = column.name();
         if let Some(missing) = column.missing_column() {
             if column.is_generated() {
-                return Err(self.refuse(format!(
+                return Err(self.cannot_undo_error(format!(
                     "column '{name}' is computed from column '{missing}', which no longer exists"
                 )));
             }
@@ -114,11 +118,13 @@ impl Merge<'_> {
             return Ok(());
         }
         if self.table.kept_column(column.id).is_none() {
-            return Err(self.refuse(format!("the values of column '{name}' are no longer retained")));
+            return Err(
+                self.cannot_undo_error(format!("the values of column '{name}' are no longer retained"))
+            );
         }
         if let Some(error) = self
             .target
-            .omits(ColumnRule::NotNull)
+            .omission_reason(ColumnRule::NotNull)
             .filter(|_| ilmenite_table::lacks_default(column))
         {
             self.warn(format!(
@@ -133,24 +139,29 @@ impl Merge<'_> {
     }
 
     /// Merges the attributes of a column that the job modified.
-    fn reverted_column(&self, all: Versions<&ColumnInfo>) -> Result<ColumnInfo> {
-        let name = &all.now.name;
+    fn reverted_column(&self, versions: Versions<&ColumnInfo>) -> Result<ColumnInfo> {
+        let name = &versions.now.name;
         let mut column = ColumnInfo {
-            name: self.attribute("name", name, all.map(ColumnInfo::name))?,
-            field_type: self.attribute("type", name, all.map(data_type))?,
-            comment: self.attribute("comment", name, all.map(|column| column.comment.clone()))?,
-            invisible: self.attribute("visibility", name, all.map(|column| column.invisible))?,
-            generated: self.attribute("expression", name, all.map(|column| column.generated.clone()))?,
-            ..all.now.clone()
+            name: self.merge_attribute("name", name, versions.map(ColumnInfo::name))?,
+            field_type: self.merge_attribute("type", name, versions.map(data_type))?,
+            comment: self.merge_attribute("comment", name, versions.map(|column| column.comment.clone()))?,
+            invisible: self.merge_attribute("visibility", name, versions.map(|column| column.invisible))?,
+            generated: self.merge_attribute(
+                "expression",
+                name,
+                versions.map(|column| column.generated.clone()),
+            )?,
+            ..versions.now.clone()
         };
         // The values that an expression has replaced can return only in their own type.
-        let regains_values = !all.before.is_generated() && all.after.is_generated() && all.now.is_generated();
-        if regains_values && column.field_type != data_type(all.before) {
+        let regains_values =
+            !versions.before.is_generated() && versions.after.is_generated() && versions.now.is_generated();
+        if regains_values && column.field_type != data_type(versions.before) {
             return Err(self.conflict("type", name));
         }
-        let defaults = all.map(|column| (column.default.clone(), column.default_is_expr));
-        (column.default, column.default_is_expr) = self.attribute("default", name, defaults)?;
-        let flags = all.map(|column| column.field_type.flags.0 & ATTRIBUTE_FLAGS);
+        let defaults = versions.map(|column| (column.default.clone(), column.default_is_expr));
+        (column.default, column.default_is_expr) = self.merge_attribute("default", name, defaults)?;
+        let flags = versions.map(|column| column.field_type.flags.0 & ATTRIBUTE_FLAGS);
         let changed = flags.before ^ flags.after;
         column.field_type.flags.0 |= (flags.before & changed) | (flags.now & !changed);
         let has_existed = |known: &ColumnInfo| {
@@ -161,16 +172,16 @@ impl Merge<'_> {
         let is_timestamp = |column: &ColumnInfo| column.field_type.tp == TypeCode::Timestamp;
         let keeps_meaning = column.default.is_none()
             || column.default_is_expr
-            || [all.before, all.now]
+            || [versions.before, versions.now]
                 .into_iter()
                 .any(|known| known.default == column.default && is_timestamp(known) == is_timestamp(&column));
-        let is_known = has_existed(all.before) || has_existed(all.now);
-        if !is_known && (!keeps_meaning || reconcile(&mut column).is_none()) {
-            let what = match data_type(all.now) == data_type(all.after) {
+        let is_known = has_existed(versions.before) || has_existed(versions.now);
+        if !is_known && (!keeps_meaning || reconcile_default(&mut column).is_none()) {
+            let what = match data_type(versions.now) == data_type(versions.after) {
                 true => "definition",
                 false => "type",
             };
-            return Err(self.refuse(format!(
+            return Err(self.cannot_undo_error(format!(
                 "the {what} of '{name}' has been changed since the job ran, so its DEFAULT or ON UPDATE clause would be invalid"
             )));
         }
@@ -180,12 +191,13 @@ impl Merge<'_> {
 
 /// Adapts the default of a column whose attributes come from different statements. Returns `None` if the
 /// attributes are incompatible.
-pub(super) fn reconcile(column: &mut ColumnInfo) -> Option<()> {
+pub(super) fn reconcile_default(column: &mut ColumnInfo) -> Option<()> {
     let (is_generated, ty) = (column.is_generated(), &mut column.field_type);
-    let is_automatic = ty.flags.has(FieldFlags::AUTO_INCREMENT);
+    let is_auto_increment = ty.flags.has(FieldFlags::AUTO_INCREMENT);
     let updates = ty.flags.has(FieldFlags::ON_UPDATE_NOW);
     let has_time = matches!(ty.tp, TypeCode::DateTime | TypeCode::Timestamp);
-    if (updates && !has_time) || (is_generated && (is_automatic || updates || column.default.is_some())) {
+    if (updates && !has_time) || (is_generated && (is_auto_increment || updates || column.default.is_some()))
+    {
         return None;
     }
     match column.default.as_deref() {
@@ -206,15 +218,15 @@ pub(super) fn reconcile(column: &mut ColumnInfo) -> Option<()> {
         _ => {}
     }
     ty.flags
-        .set(FieldFlags::NOT_NULL, ty.is_not_null() || is_automatic);
-    let needs_value = ty.is_not_null() && column.default.is_none() && !is_automatic && !is_generated;
+        .set(FieldFlags::NOT_NULL, ty.is_not_null() || is_auto_increment);
+    let needs_value = ty.is_not_null() && column.default.is_none() && !is_auto_increment && !is_generated;
     ty.flags.set(FieldFlags::NO_DEFAULT_VALUE, needs_value);
     Some(())
 }
 
 /// Returns the narrowest clause that turns `now` into `column`. `old_id` identifies the retained values from
 /// before a conversion, or is 0.
-fn clause(
+fn narrowest_clause(
     now: &ColumnInfo,
     column: &ColumnInfo,
     position: Option<ColumnPosition>,

@@ -5,18 +5,22 @@ use ilmenite_catalog::{CheckInfo, Name};
 use super::merge::Merge;
 use super::snapshot::{Definition, ForeignKeyDefinition};
 use crate::error::Result;
-use crate::schema::foreign_key::made_number;
+use crate::schema::foreign_key::generated_name_number;
 use crate::statement::AlterAction;
 use crate::statement::undo::ColumnRule;
 
 impl Merge<'_> {
     pub(super) fn revert_checks(&mut self) -> Result<()> {
         let versions = self.snapshots.map(|table| &table.checks);
-        let merged = self.objects(versions, &[], |merge, all| {
-            let enforced = merge.attribute("enforcement", &all.now.name, all.map(|check| check.enforced))?;
+        let merged = self.merge_objects(versions, &[], |merge, object| {
+            let enforced = merge.merge_attribute(
+                "enforcement",
+                &object.now.name,
+                object.map(|check| check.enforced),
+            )?;
             Ok(CheckInfo {
                 enforced,
-                ..all.now.clone()
+                ..object.now.clone()
             })
         })?;
         let mut checks = Vec::new();
@@ -64,11 +68,11 @@ impl Merge<'_> {
     pub(super) fn revert_foreign_keys(&mut self) -> Result<()> {
         let versions = self.snapshots.map(|table| &table.foreign_keys);
         let mut keys = Vec::new();
-        for mut key in self.objects(versions, &[], |_, all| Ok(all.now.clone()))? {
+        for mut key in self.merge_objects(versions, &[], |_, object| Ok(object.now.clone()))? {
             if !key.is_restored {
                 keys.push(key);
-            } else if let Err(reason) = self.follow_parent(&mut key.definition) {
-                self.leave_out(&key.definition, reason)?;
+            } else if let Err(reason) = self.update_parent_names(&mut key.definition) {
+                self.skip_restore(&key.definition, reason)?;
             } else if self.can_restore(&key.definition, Some(ColumnRule::ForeignKey))? {
                 key.definition.spec.name = Some(self.with_table_name("ibfk", &key.definition.name()));
                 keys.push(key);
@@ -109,7 +113,7 @@ impl Merge<'_> {
     /// Returns the name that a dropped constraint would have now. A generated name follows its table's name.
     fn with_table_name(&self, kind: &str, name: &Name) -> Name {
         let (old, new) = (&self.snapshots.before.name, &self.table.name);
-        match made_number(old, kind, name).filter(|_| old != new) {
+        match generated_name_number(old, kind, name).filter(|_| old != new) {
             Some(number) => Name::new(format!("{new}_{kind}_{number}")),
             None => name.clone(),
         }
@@ -117,7 +121,7 @@ impl Merge<'_> {
 
     /// Gives a dropped foreign key the current names of its parent table and columns, or returns the reason
     /// why they are missing. If the parent has been dropped, a new table of the same name takes its place.
-    fn follow_parent(&self, key: &mut ForeignKeyDefinition) -> Result<(), String> {
+    fn update_parent_names(&self, key: &mut ForeignKeyDefinition) -> Result<(), String> {
         let spec = &mut key.spec;
         if key.references_own_table {
             (spec.ref_schema, spec.ref_table) = (self.name.schema.clone(), self.name.table.clone());

@@ -6,8 +6,8 @@ use super::columns::data_type;
 use super::merge::{Merge, MergedObject, Versions, position_after};
 use super::snapshot::{Definition, IndexDefinition, PRIMARY_KEY};
 use crate::error::Result;
-use crate::schema::retention::bears_kept;
-use crate::schema::type_change::length_in;
+use crate::schema::retention::preserves_retained_indexes;
+use crate::schema::type_change::prefix_length_for;
 use crate::statement::undo::ColumnRule;
 use crate::statement::{AlterAction, IndexPart, IndexSpec};
 
@@ -40,7 +40,7 @@ impl Merge<'_> {
         self.check_replaced_primary_key()?;
         let versions = self.snapshots.map(|table| &table.indexes);
         let mut indexes = Vec::new();
-        for mut index in self.objects(versions, &[], Self::reverted_index)? {
+        for mut index in self.merge_objects(versions, &[], Self::reverted_index)? {
             if let Some(old) = versions.before.get(index.lineage).filter(|_| !index.is_restored) {
                 let old_order = Vec::from_iter(old.spec.columns.iter().filter_map(|part| part.column_id));
                 self.order_restored(
@@ -83,7 +83,7 @@ impl Merge<'_> {
                         id,
                         name: index.definition.name(),
                     },
-                    None => AlterAction::AddIndex(self.buildable(&index.definition.spec)),
+                    None => AlterAction::AddIndex(self.buildable_spec(&index.definition.spec)),
                 });
             }
             if index.lineage == PRIMARY_KEY {
@@ -98,7 +98,7 @@ impl Merge<'_> {
         let keys = self.snapshots.map(|table| table.indexes.get(PRIMARY_KEY));
         match (keys.before, keys.after, keys.now) {
             (Some(dropped), None, Some(_)) => {
-                self.leave_out(dropped, "the table has another primary key now")
+                self.skip_restore(dropped, "the table has another primary key now")
             }
             (None, Some(added), Some(now)) if key_parts(added) != key_parts(now) => {
                 Err(self.conflict("column list", &now.name()))
@@ -114,36 +114,36 @@ impl Merge<'_> {
     }
 
     /// Merges the attributes of an index that the job modified.
-    fn reverted_index(&mut self, all: Versions<&IndexDefinition>) -> Result<IndexDefinition> {
-        let name = &all.after.name();
-        let specs = all.map(|index| &index.spec);
+    fn reverted_index(&mut self, versions: Versions<&IndexDefinition>) -> Result<IndexDefinition> {
+        let name = &versions.after.name();
+        let specs = versions.map(|index| &index.spec);
         Ok(IndexDefinition {
             spec: IndexSpec {
-                name: Some(self.attribute("name", name, all.map(IndexDefinition::name))?),
-                columns: self.reverted_parts(all)?,
-                invisible: self.attribute("visibility", name, specs.map(|spec| spec.invisible))?,
-                implicit: self.attribute("origin", name, specs.map(|spec| spec.implicit))?,
-                global: self.attribute("scope", name, specs.map(|spec| spec.global))?,
-                comment: self.attribute("comment", name, specs.map(|spec| spec.comment.clone()))?,
-                using_btree: self.attribute("type", name, specs.map(|spec| spec.using_btree))?,
+                name: Some(self.merge_attribute("name", name, versions.map(IndexDefinition::name))?),
+                columns: self.reverted_parts(versions)?,
+                invisible: self.merge_attribute("visibility", name, specs.map(|spec| spec.invisible))?,
+                implicit: self.merge_attribute("origin", name, specs.map(|spec| spec.implicit))?,
+                global: self.merge_attribute("scope", name, specs.map(|spec| spec.global))?,
+                comment: self.merge_attribute("comment", name, specs.map(|spec| spec.comment.clone()))?,
+                using_btree: self.merge_attribute("type", name, specs.map(|spec| spec.using_btree))?,
                 ..specs.now.clone()
             },
-            clustered: self.attribute("clustering", name, all.map(|index| index.clustered))?,
+            clustered: self.merge_attribute("clustering", name, versions.map(|index| index.clustered))?,
         })
     }
 
-    fn reverted_parts(&mut self, all: Versions<&IndexDefinition>) -> Result<Vec<IndexPart>> {
-        let Versions { before, after, now } = all.map(|index| &index.spec.columns);
+    fn reverted_parts(&mut self, versions: Versions<&IndexDefinition>) -> Result<Vec<IndexPart>> {
+        let Versions { before, after, now } = versions.map(|index| &index.spec.columns);
         let is_restored = |part: &IndexPart| self.column_of(part).is_some_and(|column| column.is_restored);
         let find = |parts: &'_ [IndexPart], part: &IndexPart| {
             parts.iter().position(|other| is_same_part(other, part))
         };
-        let mut parts = match all.map(key_parts).merged() {
-            Some(merged) if merged == key_parts(all.now) => now.clone(),
+        let mut parts = match versions.map(key_parts).merged() {
+            Some(merged) if merged == key_parts(versions.now) => now.clone(),
             Some(_) => before.clone(),
             // Only a primary key can have been replaced by an index on other columns.
-            None if all.now.spec.primary && !now.iter().any(|part| find(before, part).is_some()) => {
-                self.leave_out(all.before, "the table has another primary key now")?;
+            None if versions.now.spec.primary && !now.iter().any(|part| find(before, part).is_some()) => {
+                self.skip_restore(versions.before, "the table has another primary key now")?;
                 return Ok(now.clone());
             }
             // The job only added columns to the index or dropped columns from it, together with the columns.
@@ -161,10 +161,10 @@ impl Merge<'_> {
                 }
                 parts
             }
-            None => return Err(self.conflict("column list", &all.now.name())),
+            None => return Err(self.conflict("column list", &versions.now.name())),
         };
         for part in &mut parts {
-            let forms = all.map(|index| {
+            let forms = versions.map(|index| {
                 let parts = &index.spec.columns;
                 find(parts, part).map(|at| (parts[at].length, parts[at].descending))
             });
@@ -203,18 +203,17 @@ impl Merge<'_> {
     /// Returns the id under which the table still maintains a dropped index, if the undo can use its entries.
     fn retained_index(&self, index: &MergedObject<IndexDefinition>) -> Option<IndexId> {
         // A new foreign key is validated before the publish step, so it needs an index that the job builds.
-        let allows =
-            |action: &AlterAction| bears_kept(action) && !matches!(action, AlterAction::AddForeignKey(_));
-        let kept = self
-            .table
-            .retained_indexes
-            .iter()
-            .find(|kept| kept.job == self.target.job && kept.index.name == index.definition.name())?;
-        (index.is_restored && self.actions.iter().all(allows)).then_some(kept.index.id)
+        let allows = |action: &AlterAction| {
+            preserves_retained_indexes(action) && !matches!(action, AlterAction::AddForeignKey(_))
+        };
+        let retained = self.table.retained_indexes.iter().find(|retained| {
+            retained.job == self.target.job && retained.index.name == index.definition.name()
+        })?;
+        (index.is_restored && self.actions.iter().all(allows)).then_some(retained.index.id)
     }
 
     /// Adapts an index to the table's current partitioning and to the final types of its columns.
-    fn buildable(&self, spec: &IndexSpec) -> IndexSpec {
+    fn buildable_spec(&self, spec: &IndexSpec) -> IndexSpec {
         let mut spec = spec.clone();
         spec.global &= self.table.partition.is_some();
         // The publish step restores this flag, so that one restored index does not replace another.
@@ -224,21 +223,25 @@ impl Merge<'_> {
                 let ty = &column.definition.field_type;
                 part.length = part
                     .length
-                    .filter(|length| !spec.spatial && length_in(*length as i32, ty) >= 0);
+                    .filter(|length| !spec.spatial && prefix_length_for(*length as i32, ty) >= 0);
             }
             part.column_id = None;
         }
         spec
     }
 
-    /// Checks the columns of the final primary key, and restores its clustering. `kept` is the current key
-    /// if the undo does not replace it.
-    fn finish_primary_key(&mut self, key: &IndexDefinition, kept: Option<&IndexDefinition>) -> Result<()> {
-        let mut stays_clustered = kept.is_some_and(|kept| kept.clustered);
+    /// Checks the columns of the final primary key, and restores its clustering. `retained` is the current
+    /// key if the undo does not replace it.
+    fn finish_primary_key(
+        &mut self,
+        key: &IndexDefinition,
+        retained: Option<&IndexDefinition>,
+    ) -> Result<()> {
+        let mut stays_clustered = retained.is_some_and(|retained| retained.clustered);
         for column in key.spec.columns.iter().filter_map(|part| self.column_of(part)) {
             let (now, new) = (self.snapshots.now.columns.get(column.lineage), &column.definition);
-            if kept.is_some() && !new.field_type.is_not_null() {
-                return Err(self.refuse(format!(
+            if retained.is_some() && !new.field_type.is_not_null() {
+                return Err(self.cannot_undo_error(format!(
                     "column '{}' is in the primary key now, so it cannot be nullable",
                     new.name
                 )));

@@ -7,7 +7,7 @@ use ilmenite_catalog::{ColumnId, ColumnInfo, IndexId, Name, SchemaView, TableInf
 use ilmenite_error::{Error, code};
 use ilmenite_types::FieldFlags;
 
-use super::plan::{UndoPlan, refusal};
+use super::plan::{UndoPlan, cannot_undo_error};
 use super::snapshot::{Definition, Objects, TableChange, TableSnapshot};
 use crate::error::{DdlError, Result};
 use crate::schema::MAX_NAME_CHARS;
@@ -64,7 +64,7 @@ pub(super) struct Merge<'a> {
     pub identities: RestoredIdentities,
     warnings: Vec<JobWarning>,
     /// The kind of the first object that the job added or changed and that no longer exists.
-    vanished: Option<&'static str>,
+    missing_kind: Option<&'static str>,
 }
 
 /// Plans the ALTER TABLE that reverts `change`. `rename` is the clause that restores the table's name.
@@ -83,7 +83,7 @@ pub(super) fn plan(
         snapshots: Versions {
             before: &change.before,
             after: &change.after,
-            now: &TableSnapshot::of(view, table),
+            now: &TableSnapshot::new(view, table),
         },
         column_names: BTreeMap::new(),
         columns: Vec::new(),
@@ -93,7 +93,7 @@ pub(super) fn plan(
             ..RestoredIdentities::default()
         },
         warnings: Vec::new(),
-        vanished: None,
+        missing_kind: None,
     };
     merge.revert_columns(&change.moved)?;
     merge.revert_checks()?;
@@ -101,8 +101,8 @@ pub(super) fn plan(
     merge.revert_options(change.next_auto_id)?;
     // The other clauses determine whether a retained index can be used, so the indexes come last.
     merge.revert_indexes()?;
-    if let Some(kind) = merge.vanished.filter(|_| merge.actions.is_empty()) {
-        return Err(merge.refuse(format!("its {kind} no longer exists")));
+    if let Some(kind) = merge.missing_kind.filter(|_| merge.actions.is_empty()) {
+        return Err(merge.cannot_undo_error(format!("its {kind} no longer exists")));
     }
     Ok(UndoPlan {
         statement: DdlStatement::AlterTable {
@@ -129,8 +129,8 @@ pub(super) fn position_after<T, P>(
 }
 
 impl Merge<'_> {
-    pub(super) fn refuse(&self, reason: impl Into<String>) -> DdlError {
-        refusal(self.target.job, reason)
+    pub(super) fn cannot_undo_error(&self, reason: impl Into<String>) -> DdlError {
+        cannot_undo_error(self.target.job, reason)
     }
 
     pub(super) fn warn(&mut self, message: String) {
@@ -139,19 +139,24 @@ impl Merge<'_> {
     }
 
     /// Returns the merged value of the attribute `what` of the object `name`.
-    pub(super) fn attribute<T: PartialEq>(&self, what: &str, name: &Name, values: Versions<T>) -> Result<T> {
+    pub(super) fn merge_attribute<T: PartialEq>(
+        &self,
+        what: &str,
+        name: &Name,
+        values: Versions<T>,
+    ) -> Result<T> {
         values.merged().ok_or_else(|| self.conflict(what, name))
     }
 
     pub(super) fn conflict(&self, what: &str, name: &Name) -> DdlError {
-        self.refuse(format!(
+        self.cannot_undo_error(format!(
             "the {what} of '{name}' has been changed since the job ran"
         ))
     }
 
     /// Returns the objects of one kind after the undo, in order. `revert` merges an object that the job
     /// changed. The objects `moved` return to their old positions.
-    pub(super) fn objects<T: Definition>(
+    pub(super) fn merge_objects<T: Definition>(
         &mut self,
         versions: Versions<&Objects<T>>,
         moved: &[i64],
@@ -168,7 +173,7 @@ impl Merge<'_> {
                 (_, None) => now.clone(),
             };
             if let Some(column) = definition.missing_column() {
-                return Err(self.refuse(format!(
+                return Err(self.cannot_undo_error(format!(
                     "{} '{}' uses column '{column}', which would not exist after the undo",
                     T::KIND,
                     now.name()
@@ -186,7 +191,7 @@ impl Merge<'_> {
             .filter(|object| now.get(object.lineage).is_none())
         {
             if before.get(object.lineage) != Some(&object.definition) {
-                self.vanished.get_or_insert(T::KIND);
+                self.missing_kind.get_or_insert(T::KIND);
                 let name = object.definition.name();
                 self.warn(format!(
                     "The undo leaves out {} '{name}', which has been dropped since the job ran",
@@ -233,7 +238,7 @@ impl Merge<'_> {
                 .take_while(|id| pairs.contains(&(index, *id, restored)))
                 .count();
             items[at..=at + passed].rotate_left(1);
-            pairs.retain(|(of, _, second)| (*of, *second) != (index, restored));
+            pairs.retain(|(owner, _, second)| (*owner, *second) != (index, restored));
             let followers = old_order.iter().skip_while(|id| **id != restored);
             let dropped = followers.filter(|id| !self.column_names.contains_key(id));
             pairs.extend(dropped.map(|id| (index, restored, *id)));
@@ -252,27 +257,28 @@ impl Merge<'_> {
 
     /// Reports that a dropped object cannot return: as a warning if it uses a restored column, and as an
     /// error otherwise.
-    pub(super) fn leave_out<T: Definition>(&mut self, object: &T, reason: impl Display) -> Result<()> {
+    pub(super) fn skip_restore<T: Definition>(&mut self, object: &T, reason: impl Display) -> Result<()> {
         if !self.uses_restored_column(object) {
-            return Err(self.refuse(format!(
+            return Err(self.cannot_undo_error(format!(
                 "{} '{}' cannot be restored: {reason}",
                 T::KIND,
                 object.name()
             )));
         }
-        self.warnings.push(JobWarning::of(&Error::constraint_not_restored(
-            object.name(),
-            reason,
-        )));
+        self.warnings
+            .push(JobWarning::from_error(&Error::constraint_not_restored(
+                object.name(),
+                reason,
+            )));
         Ok(())
     }
 
     /// Returns whether a dropped object that enforces `rule` can return.
     pub(super) fn can_restore(&mut self, object: &impl Definition, rule: Option<ColumnRule>) -> Result<bool> {
-        let violation = rule.and_then(|rule| self.target.omits(rule));
+        let violation = rule.and_then(|rule| self.target.omission_reason(rule));
         match (object.missing_column(), violation) {
-            (Some(column), _) => self.leave_out(object, format!("column '{column}' no longer exists"))?,
-            (_, Some(error)) if self.uses_restored_column(object) => self.leave_out(object, error)?,
+            (Some(column), _) => self.skip_restore(object, format!("column '{column}' no longer exists"))?,
+            (_, Some(error)) if self.uses_restored_column(object) => self.skip_restore(object, error)?,
             _ => return Ok(true),
         }
         Ok(false)
@@ -308,12 +314,16 @@ impl Merge<'_> {
     }
 
     fn revert_options(&mut self, next_auto_id: u64) -> Result<()> {
-        let (all, now) = (self.snapshots, self.snapshots.now);
-        let comment = self.attribute("comment", &now.name, all.map(|table| &table.comment))?;
+        let (snapshots, now) = (self.snapshots, self.snapshots.now);
+        let comment = self.merge_attribute("comment", &now.name, snapshots.map(|table| &table.comment))?;
         if *comment != now.comment {
             self.actions.push(AlterAction::Comment(comment.clone()));
         }
-        let default = self.attribute("default collation", &now.name, all.map(|table| &table.charset))?;
+        let default = self.merge_attribute(
+            "default collation",
+            &now.name,
+            snapshots.map(|table| &table.charset),
+        )?;
         if *default != now.charset {
             let (charset, collate) = default.clone();
             self.actions.push(AlterAction::Charset {
@@ -322,27 +332,41 @@ impl Merge<'_> {
                 columns: false,
             });
         }
-        let cache = self.attribute("AUTO_ID_CACHE", &now.name, all.map(|table| table.auto_id_cache))?;
+        let cache = self.merge_attribute(
+            "AUTO_ID_CACHE",
+            &now.name,
+            snapshots.map(|table| table.auto_id_cache),
+        )?;
         if cache != now.auto_id_cache {
             self.actions.push(AlterAction::AutoIdCache(cache));
         }
-        for option in BTreeSet::from_iter(all.before.options.keys().chain(all.after.options.keys())) {
-            let value = self.attribute(option, &now.name, all.map(|table| table.options.get(option)))?;
+        for option in BTreeSet::from_iter(
+            snapshots
+                .before
+                .options
+                .keys()
+                .chain(snapshots.after.options.keys()),
+        ) {
+            let value = self.merge_attribute(
+                option,
+                &now.name,
+                snapshots.map(|table| table.options.get(option)),
+            )?;
             if value != now.options.get(option) {
                 self.actions
                     .push(AlterAction::Options(vec![(option.clone(), value.cloned())]));
             }
         }
-        let counter_job = self.attribute(
+        let counter_job = self.merge_attribute(
             "AUTO_INCREMENT value",
             &now.name,
-            all.map(|table| table.counter_job),
+            snapshots.map(|table| table.counter_job),
         )?;
-        let counts = |column: &ColumnInfo| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT);
-        let regains_counter = self
-            .columns
-            .iter()
-            .any(|column| counts(&column.definition) && !now.columns.get(column.lineage).is_some_and(counts));
+        let is_auto_increment = |column: &ColumnInfo| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT);
+        let regains_counter = self.columns.iter().any(|column| {
+            is_auto_increment(&column.definition)
+                && !now.columns.get(column.lineage).is_some_and(is_auto_increment)
+        });
         if counter_job != now.counter_job || regains_counter {
             self.actions.push(AlterAction::AutoIncrement(next_auto_id as i64));
         }

@@ -3,7 +3,7 @@
 use ilmenite_catalog::{EventInfo, Name, ProgramContext, RoutineInfo, SchemaInfo, SchemaView, TableInfo};
 use serde::{Deserialize, Serialize};
 
-use super::plan::{UndoPlan, refusal};
+use super::plan::{UndoPlan, cannot_undo_error};
 use crate::error::Result;
 use crate::ids::JobId;
 use crate::statement::program::{EventChange, ProgramAction, ProgramChange};
@@ -27,10 +27,13 @@ pub(super) fn plan(
 ) -> Result<UndoPlan> {
     let now = after
         .current(view)
-        .ok_or_else(|| refusal(job, "the object has been dropped or renamed since the job ran"))?;
+        .ok_or_else(|| cannot_undo_error(job, "the object has been dropped or renamed since the job ran"))?;
     match now.statement(&now) == after.statement(after) {
         true => Ok(before.statement(&now).into()),
-        false => Err(refusal(job, "the object has been changed since the job ran")),
+        false => Err(cannot_undo_error(
+            job,
+            "the object has been changed since the job ran",
+        )),
     }
 }
 

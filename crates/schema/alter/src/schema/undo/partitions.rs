@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use ilmenite_catalog::{IndexId, Name, PartitionInfo, SchemaView, TableId, TableInfo};
 use serde::{Deserialize, Serialize};
 
-use super::plan::{UndoPlan, find_table, refusal};
+use super::plan::{UndoPlan, cannot_undo_error, find_table};
 use super::snapshot::{Definition, TrackedObject};
 use crate::error::Result;
 use crate::ids::JobId;
-use crate::schema::partition::all_new;
+use crate::schema::partition::with_all_partitions_new;
 use crate::statement::{DdlStatement, PartitionChange};
 
 /// A table's partitioning before and after a job that removed no rows.
@@ -49,16 +49,17 @@ impl PartitioningChange {
             .public_columns()
             .map(|column| (column.lineage(), column.name.clone()))
             .collect();
-        let [before, after] =
-            [&self.before, &self.after].map(|of| Some(of.as_ref()?.with_column_names(&names)));
+        let [before, after] = [&self.before, &self.after]
+            .map(|partitioning| Some(partitioning.as_ref()?.with_column_names(&names)));
         if let Some(column) = before.as_ref().and_then(Definition::missing_column) {
-            return Err(refusal(
+            return Err(cannot_undo_error(
                 job,
                 format!("the partitioning column '{column}' no longer exists"),
             ));
         }
-        if table.partition.clone().map(all_new) != after.clone().map(all_new) {
-            return Err(refusal(
+        if table.partition.clone().map(with_all_partitions_new) != after.clone().map(with_all_partitions_new)
+        {
+            return Err(cannot_undo_error(
                 job,
                 "the table's partitions have been changed since the job ran",
             ));
@@ -67,12 +68,18 @@ impl PartitioningChange {
             None => PartitionChange::Unite,
             Some(mut old) => {
                 // A partition that the job left alone is not copied now either. It may have a new id.
-                let after = after.iter().flat_map(|of| &of.definitions).map(|one| one.id);
+                let after = after
+                    .iter()
+                    .flat_map(|partitioning| &partitioning.definitions)
+                    .map(|definition| definition.id);
                 let current: BTreeMap<TableId, TableId> = after.zip(table.physical_ids()).collect();
-                for one in &mut old.definitions {
-                    one.id = current.get(&one.id).copied().unwrap_or(0);
+                for definition in &mut old.definitions {
+                    definition.id = current.get(&definition.id).copied().unwrap_or(0);
                 }
-                old.exchanged = table.partition.as_ref().is_some_and(|of| of.exchanged);
+                old.exchanged = table
+                    .partition
+                    .as_ref()
+                    .is_some_and(|partitioning| partitioning.exchanged);
                 PartitionChange::Divide(old)
             }
         };

@@ -30,14 +30,14 @@ impl From<DdlStatement> for UndoPlan {
 pub(super) fn find_table(view: &SchemaView, job: JobId, table: TableId) -> Result<(TableName, &TableInfo)> {
     let found = view.table_by_lineage(table);
     let Some((schema, table)) = found.and_then(|table| Some((view.schema_of(table.id)?, table))) else {
-        return Err(refusal(
+        return Err(cannot_undo_error(
             job,
             "the table has since been dropped or truncated, or exchanged with a partition",
         ));
     };
     view.check_usable(table)?;
     if table.undone.has(job) {
-        return Err(refusal(
+        return Err(cannot_undo_error(
             job,
             "it has already been undone, or its table has been exchanged since the job ran",
         ));
@@ -49,7 +49,7 @@ pub(super) fn find_table(view: &SchemaView, job: JobId, table: TableId) -> Resul
     Ok((name, table))
 }
 
-pub(super) fn refusal(id: JobId, reason: impl Into<String>) -> DdlError {
+pub(super) fn cannot_undo_error(id: JobId, reason: impl Into<String>) -> DdlError {
     let reason = reason.into();
     DdlError::CannotUndo { id, reason }
 }

@@ -3,7 +3,7 @@
 use ilmenite_catalog::{ColumnInfo, SchemaView, TableInfo};
 use ilmenite_types::FieldFlags;
 
-use super::plan::refusal;
+use super::plan::cannot_undo_error;
 use super::record::ReversibleChange;
 use super::snapshot::{
     Definition, IndexDefinition, Objects, TableChange, TableSnapshot, TrackedObject, without_derived,
@@ -18,7 +18,7 @@ pub(super) fn convert(
     table: &TableInfo,
     changes: &[ReversibleChange],
 ) -> Result<TableChange> {
-    let mut after = TableSnapshot::of(view, table);
+    let mut after = TableSnapshot::new(view, table);
     let (mut before, mut renamed) = (after.clone(), None);
     // These records do not identify the columns in expressions, so the names are resolved now.
     let dropped = changes.iter().filter_map(|change| match change {
@@ -27,7 +27,7 @@ pub(super) fn convert(
     });
     let restores_column = dropped.clone().next().is_some();
     let columns: Vec<ColumnInfo> = dropped.chain(table.public_columns()).cloned().collect();
-    let gone = |kind: &str| refusal(job, format!("its {kind} no longer exists"));
+    let gone = |kind: &str| cannot_undo_error(job, format!("its {kind} no longer exists"));
     for change in changes.iter().rev() {
         match change {
             ReversibleChange::AddIndex(id) if after.indexes.get(*id).is_none() && !restores_column => {
@@ -71,8 +71,8 @@ pub(super) fn convert(
                         .flags
                         .set(FieldFlags::NO_DEFAULT_VALUE, default.is_missing);
                     // The record lacks the column's type at the time, so the default may no longer fit.
-                    if super::columns::reconcile(&mut column.clone()).is_none() {
-                        return Err(refusal(
+                    if super::columns::reconcile_default(&mut column.clone()).is_none() {
+                        return Err(cannot_undo_error(
                             job,
                             format!("the type of '{}' has been changed since the job ran", column.name),
                         ));

@@ -2,7 +2,7 @@
 
 use ilmenite_catalog::{Name, SchemaView};
 
-use super::plan::{UndoPlan, find_table, refusal};
+use super::plan::{UndoPlan, cannot_undo_error, find_table};
 use super::record::RenamedTable;
 use crate::error::Result;
 use crate::ids::JobId;
@@ -30,12 +30,12 @@ pub fn net_renames(view: &SchemaView, renames: &[(TableName, TableName)]) -> Vec
 }
 
 /// Checks that a table, which is named `now`, still has the name that `job` gave it.
-pub(super) fn check_name(job: JobId, now: &TableName, given: &TableName) -> Result<()> {
-    match is_same_name(now, given) {
+pub(super) fn check_name(job: JobId, now: &TableName, assigned: &TableName) -> Result<()> {
+    match is_same_name(now, assigned) {
         true => Ok(()),
-        false => Err(refusal(
+        false => Err(cannot_undo_error(
             job,
-            format!("table '{given}' has been renamed since the job ran"),
+            format!("table '{assigned}' has been renamed since the job ran"),
         )),
     }
 }

@@ -13,13 +13,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::JobId;
 use crate::schema::SubJob;
-use crate::schema::uncluster::make_key_plain;
+use crate::schema::uncluster::make_key_nonclustered;
 use crate::statement::{AlterAction, ForeignKeySpec, IndexPart, IndexSpec, TableName};
 
 /// The identity of every primary key, because an integer clustered key has no index id.
 pub(super) const PRIMARY_KEY: IndexId = -1;
 /// The suffix that marks the name of a column that does not exist. No real name ends with a space.
-const MISSING: char = ' ';
+const MISSING_SUFFIX: char = ' ';
 
 /// A function that receives each column name in a definition, and returns its replacement, if any.
 pub(super) type Renamer<'a> = dyn FnMut(&str) -> Option<String> + 'a;
@@ -48,7 +48,7 @@ pub(super) trait Definition: Clone + PartialEq {
         let names = self.columns_used();
         names
             .iter()
-            .find_map(|name| name.strip_suffix(MISSING))
+            .find_map(|name| name.strip_suffix(MISSING_SUFFIX))
             .map(str::to_owned)
     }
 }
@@ -159,7 +159,7 @@ pub(super) struct ForeignKeyDefinition {
 }
 
 impl ForeignKeyDefinition {
-    fn of(view: &SchemaView, table: &TableInfo, key: &ForeignKey) -> Self {
+    fn new(view: &SchemaView, table: &TableInfo, key: &ForeignKey) -> Self {
         let parent = key.parent.map(|parent| parent.table);
         let other = parent
             .filter(|id| *id != table.id)
@@ -231,7 +231,7 @@ impl<T: Definition> TrackedObject<T> {
         let mut definition = self.definition.clone();
         definition.rename_columns(&mut |name| match names.get(self.uses.get(name)?) {
             Some(new) => (new.lower != name.to_lowercase()).then(|| new.original.clone()),
-            None => Some(format!("{name}{MISSING}")),
+            None => Some(format!("{name}{MISSING_SUFFIX}")),
         });
         definition
     }
@@ -306,12 +306,12 @@ pub(super) struct TableSnapshot {
 }
 
 impl TableSnapshot {
-    pub(super) fn of(view: &SchemaView, table: &TableInfo) -> Self {
+    pub(super) fn new(view: &SchemaView, table: &TableInfo) -> Self {
         let (lineage, clustered) = (&table.lineage, table.has_clustered_key());
         let mut table = table.clone().settled();
-        make_key_plain(&mut table, PRIMARY_KEY);
+        make_key_nonclustered(&mut table, PRIMARY_KEY);
         let index = |index: &IndexInfo| {
-            let (mut spec, clustered) = (spec_of(&table, index)?, clustered && index.primary);
+            let (mut spec, clustered) = (index_spec(&table, index)?, clustered && index.primary);
             for part in spec.columns.iter_mut().filter(|part| part.expression.is_some()) {
                 part.column = Name::default();
             }
@@ -330,7 +330,7 @@ impl TableSnapshot {
         let key = |key: &ForeignKey| {
             (
                 lineage.foreign_keys.of(key.id),
-                ForeignKeyDefinition::of(view, &table, key),
+                ForeignKeyDefinition::new(view, &table, key),
             )
         };
         TableSnapshot {
@@ -382,12 +382,12 @@ impl TableChange {
         subjobs: &[SubJob],
         next_auto_id: u64,
     ) -> Self {
-        let (mut before, mut after) = (TableSnapshot::of(view, old), TableSnapshot::of(view, new));
-        let (was, is) = (&before.columns.order, &after.columns.order);
-        let keeps_order = was
+        let (mut before, mut after) = (TableSnapshot::new(view, old), TableSnapshot::new(view, new));
+        let (old_order, new_order) = (&before.columns.order, &after.columns.order);
+        let keeps_order = old_order
             .iter()
-            .filter(|id| is.contains(id))
-            .eq(is.iter().filter(|id| was.contains(id)));
+            .filter(|id| new_order.contains(id))
+            .eq(new_order.iter().filter(|id| old_order.contains(id)));
         let moved = subjobs.iter().filter_map(|subjob| match subjob.action {
             AlterAction::ModifyColumn {
                 position: Some(_), ..
@@ -414,7 +414,7 @@ impl TableChange {
 }
 
 /// Returns the specification with which a statement would create this index.
-pub fn spec_of(table: &TableInfo, index: &IndexInfo) -> Option<IndexSpec> {
+pub fn index_spec(table: &TableInfo, index: &IndexInfo) -> Option<IndexSpec> {
     let parts = index.columns.iter().map(|part| {
         let column = table.columns.get(part.offset)?;
         let is_hidden = column.generated.hidden;
