@@ -143,7 +143,7 @@ async fn undo(sim: &Arc<Sim>, node: &Node, me: usize, rng: &mut StdRng) {
     }
     let id = done[rng.random_range(0..done.len())];
     let mut settings = plain_settings();
-    if let Ok(statement) = node.ddl.undoing(id, &mut settings).await {
+    if let Ok(statement) = node.ddl.prepare_undo(id, &mut settings).await {
         submit(sim, node, me, statement, settings, rng.random_bool(0.5)).await;
     }
 }

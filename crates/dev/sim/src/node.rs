@@ -120,7 +120,7 @@ impl Node {
             world: world.clone(),
             link: link.clone(),
         });
-        ddl.shuffle_by(network.clone());
+        ddl.set_shuffle_transport(network.clone());
         if settings.wakeups {
             catalog.set_wake_transport(network);
             // This announces the node to the others, as a server does after binding its ports.

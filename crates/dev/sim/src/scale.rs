@@ -110,7 +110,7 @@ async fn start(sim: &Arc<Sim>, role: NodeRole) -> Result<Arc<Node>, String> {
     let node = started.await.map_err(|error| error.to_string())?;
     if role == NodeRole::Sql {
         // A server samples the progress of its builds, which is a large part of the owner's reads.
-        tokio::spawn(node.ddl.clone().keep_samples());
+        tokio::spawn(node.ddl.clone().run_sampler());
     }
     Ok(node)
 }

@@ -25,7 +25,7 @@ use ilmenite_backfill::validate::ValidateKind;
 use ilmenite_backfill::{Backfill, BackfillKind, FinishKind, ImportRowSample};
 
 /// The retry policy for an ADMIN command whose update of a job row conflicts with a concurrent write.
-const CHANGE: RetryPolicy = RetryPolicy {
+const JOB_UPDATE_RETRY: RetryPolicy = RetryPolicy {
     max_attempts: 50,
     max_elapsed: Duration::from_secs(60),
     base_delay: Duration::from_millis(1),
@@ -33,26 +33,26 @@ const CHANGE: RetryPolicy = RetryPolicy {
 };
 /// How long a client waits for its job while the store is unavailable. After that, the client gets an error
 /// saying that the job continues in the background.
-const OUTAGE: RetryPolicy = RetryPolicy {
+const STORE_OUTAGE_RETRY: RetryPolicy = RetryPolicy {
     max_elapsed: Duration::from_secs(600),
     ..RetryPolicy::endless(Duration::ZERO, Duration::ZERO)
 };
 
 /// The reason given when a command is rejected because its job is already in the history.
-const IS_OVER: &str = "the job has already finished";
+const ALREADY_FINISHED: &str = "the job has already finished";
 
 /// Returns the task kinds that must be registered with `Tasks` before `Ddl` starts.
 pub fn task_kinds(backfill: &Arc<Backfill>) -> Vec<Arc<dyn TaskKind>> {
-    let building = |resolves| BackfillKind {
+    let backfill_kind = |resolves| BackfillKind {
         engine: backfill.clone(),
         resolves_duplicates: resolves,
     };
     vec![
         Arc::new(ValidateKind(backfill.clone())),
         Arc::new(NumberKind(backfill.clone())),
-        Arc::new(building(false)),
-        Arc::new(building(true)),
-        Arc::new(ShuffleKind(building(false))),
+        Arc::new(backfill_kind(false)),
+        Arc::new(backfill_kind(true)),
+        Arc::new(ShuffleKind(backfill_kind(false))),
         Arc::new(FinishKind(backfill.clone())),
         Arc::new(PreflightKind(backfill.clone())),
     ]
@@ -81,7 +81,7 @@ pub struct Ddl {
 impl Ddl {
     pub fn start(config: DdlConfig) -> Arc<Ddl> {
         let worker = Arc::new(Worker {
-            pacer: BuildThrottler::new(config.catalog.clone(), config.backfill.config.memory.clone()),
+            throttler: BuildThrottler::new(config.catalog.clone(), config.backfill.config.memory.clone()),
             changed: config.catalog.notifier(Topic::Jobs),
             preflight: PreflightRequests::new(config.backfill.clone(), config.tasks.clone()),
             ended: Default::default(),
@@ -103,8 +103,8 @@ impl Ddl {
         tokio::spawn(worker.clone().run_reaper());
         tokio::spawn(worker.clone().run_sweeper());
         let (backfill, tasks) = (worker.backfill.clone(), worker.tasks.clone());
-        let keeping = async move { backfill.inboxes.run_maintenance(&tasks).await };
-        tokio::spawn(worker.stop.clone().run_until_cancelled_owned(keeping));
+        let maintenance = async move { backfill.inboxes.run_maintenance(&tasks).await };
+        tokio::spawn(worker.stop.clone().run_until_cancelled_owned(maintenance));
         let sweeping = worker.preflight.clone().run_sweeper();
         tokio::spawn(worker.stop.clone().run_until_cancelled_owned(sweeping));
         Arc::new(Ddl {
@@ -116,12 +116,12 @@ impl Ddl {
 
     /// Monitors statement latency and CPU load and throttles builds accordingly, until the node stops.
     pub async fn run_throttler(self: Arc<Self>) {
-        self.worker.pacer.run(self.worker.stop.clone()).await;
+        self.worker.throttler.run(self.worker.stop.clone()).await;
     }
 
     /// Sets the throttling limits for this node's builds. They take effect within a second.
-    pub fn set_pace(&self, pace: ThrottleLimits) {
-        self.worker.pacer.set(pace);
+    pub fn set_throttle_limits(&self, limits: ThrottleLimits) {
+        self.worker.throttler.set_limits(limits);
     }
 
     /// Stops working on jobs and waits up to `timeout` for running steps. Each job's progress is in the
@@ -139,7 +139,7 @@ impl Ddl {
 
     /// Registers the transport that sends index entries to other nodes, which enables the shuffle between
     /// nodes.
-    pub fn shuffle_by(&self, transport: Arc<dyn ShuffleTransport>) {
+    pub fn set_shuffle_transport(&self, transport: Arc<dyn ShuffleTransport>) {
         // A node has only one transport, so a second registration is ignored.
         let _known = self.worker.backfill.transport.set(transport);
     }
@@ -207,7 +207,7 @@ impl Ddl {
                     // would falsely tell the client that the job failed, so the wait is retried.
                     Err(error) if error.class() == ErrorClass::Transient => {
                         if attempts
-                            .get_or_insert_with(|| OUTAGE.begin())
+                            .get_or_insert_with(|| STORE_OUTAGE_RETRY.begin())
                             .record_failure()
                             .is_none()
                         {
@@ -258,12 +258,12 @@ impl Ddl {
     }
 
     async fn cancel_with(&self, ids: &[JobId], error: Option<DdlError>) -> Vec<(JobId, Result<()>)> {
-        let shows = |state| {
+        let is_applied = |state| {
             use JobState::*;
             matches!(state, Cancelling | RollingBack | Cancelled | RollbackDone)
         };
-        let too_late = |id| DdlError::CancelFinished { id };
-        self.each(ids, too_late, shows, |job| match job.state {
+        let finished_error = |id| DdlError::CancelFinished { id };
+        self.update_jobs(ids, finished_error, is_applied, |job| match job.state {
             JobState::Cancelling | JobState::RollingBack => Err(DdlError::CannotCancel { id: job.id }),
             _ if job.rollback() == Rollback::Impossible => Err(DdlError::CannotCancel { id: job.id }),
             _ => {
@@ -279,16 +279,16 @@ impl Ddl {
 
     /// Implements ADMIN PAUSE DDL JOBS.
     pub async fn pause(&self, ids: &[JobId]) -> Vec<(JobId, Result<()>)> {
-        let shows = |state| matches!(state, JobState::Pausing | JobState::Paused);
-        const BY_WORD: &str = "paused by ADMIN PAUSE DDL JOBS";
-        let too_late = |id| DdlError::CannotPause {
+        let is_applied = |state| matches!(state, JobState::Pausing | JobState::Paused);
+        const PAUSED_BY_COMMAND: &str = "paused by ADMIN PAUSE DDL JOBS";
+        let finished_error = |id| DdlError::CannotPause {
             id,
-            reason: IS_OVER.into(),
+            reason: ALREADY_FINISHED.into(),
         };
-        self.each(ids, too_late, shows, |job| match job.state {
+        self.update_jobs(ids, finished_error, is_applied, |job| match job.state {
             JobState::Paused if job.goes_on_at_ms > 0 => {
                 job.goes_on_at_ms = 0;
-                job.pause_reason = BY_WORD.into();
+                job.pause_reason = PAUSED_BY_COMMAND.into();
                 Ok(())
             }
             JobState::Paused | JobState::Pausing => Err(DdlError::AlreadyPaused { id: job.id }),
@@ -298,7 +298,7 @@ impl Ddl {
             }),
             JobState::Queueing | JobState::Running if job.rollback() != Rollback::Impossible => {
                 job.state = JobState::Pausing;
-                job.pause_reason = BY_WORD.into();
+                job.pause_reason = PAUSED_BY_COMMAND.into();
                 Ok(())
             }
             state => Err(DdlError::CannotPause {
@@ -315,12 +315,12 @@ impl Ddl {
             Ok(now) => now,
             Err(error) => return ids.iter().map(|&id| (id, Err(error.clone()))).collect(),
         };
-        let shows = |state| matches!(state, JobState::Queueing | JobState::Running);
-        let too_late = |id| DdlError::CannotResume {
+        let is_applied = |state| matches!(state, JobState::Queueing | JobState::Running);
+        let finished_error = |id| DdlError::CannotResume {
             id,
-            reason: IS_OVER.into(),
+            reason: ALREADY_FINISHED.into(),
         };
-        self.each(ids, too_late, shows, |job| match job.state {
+        self.update_jobs(ids, finished_error, is_applied, |job| match job.state {
             JobState::Paused => {
                 job.resume(now);
                 // An explicit resume overrides the job's time window.
@@ -337,9 +337,9 @@ impl Ddl {
 
     /// Implements ADMIN COMPLETE DDL JOBS. A postponed job verifies its data again and publishes its change.
     pub async fn complete(&self, ids: &[JobId]) -> Vec<(JobId, Result<()>)> {
-        self.each(
+        self.update_jobs(
             ids,
-            too_late_to_alter,
+            cannot_alter_finished,
             |_| false,
             |job| {
                 if !job.is_reorg() && !job.will_be_postponed() {
@@ -366,9 +366,9 @@ impl Ddl {
     pub async fn alter(&self, id: JobId, change: JobChange) -> Result<()> {
         let results = self
             // The edit is idempotent, so it can be repeated after a write with an unknown outcome.
-            .each(
+            .update_jobs(
                 &[id],
-                too_late_to_alter,
+                cannot_alter_finished,
                 |_| false,
                 |job| {
                     if !job.is_reorg() || job.stage == JobStage::Finish {
@@ -389,42 +389,42 @@ impl Ddl {
         results.into_iter().try_for_each(|(_, result)| result)
     }
 
-    async fn each(
+    async fn update_jobs(
         &self,
         ids: &[JobId],
-        too_late: fn(JobId) -> DdlError,
-        shows: impl Fn(JobState) -> bool,
+        finished_error: fn(JobId) -> DdlError,
+        is_applied: impl Fn(JobState) -> bool,
         edit: impl Fn(&mut Job) -> Result<()>,
     ) -> Vec<(JobId, Result<()>)> {
         let mut results = Vec::with_capacity(ids.len());
         for &id in ids {
-            results.push((id, self.change(id, too_late, &shows, &edit).await));
+            results.push((id, self.update_job(id, finished_error, &is_applied, &edit).await));
             self.worker.interrupt(id);
         }
         results
     }
 
     /// Applies `edit` to a job's row, and retries on conflicts. A write that failed with a transient error
-    /// may still have committed, so `shows` tests whether the job's state already reflects the edit.
-    /// `too_late` builds the error for a finished job.
-    async fn change(
+    /// may still have committed, so `is_applied` tests whether the job's state already reflects the edit.
+    /// `finished_error` builds the error for a finished job.
+    async fn update_job(
         &self,
         id: JobId,
-        too_late: fn(JobId) -> DdlError,
-        shows: &impl Fn(JobState) -> bool,
+        finished_error: fn(JobId) -> DdlError,
+        is_applied: &impl Fn(JobState) -> bool,
         edit: &impl Fn(&mut Job) -> Result<()>,
     ) -> Result<()> {
-        let mut attempts = CHANGE.begin();
+        let mut attempts = JOB_UPDATE_RETRY.begin();
         let mut failure: Option<DdlError> = None;
         loop {
             let Some(stored) = self.worker.rows.job(id).await? else {
                 return match self.worker.rows.history(id).await? {
-                    Some(job) if failure.is_some() && shows(job.state) => Ok(()),
-                    Some(_) => Err(too_late(id)),
+                    Some(job) if failure.is_some() && is_applied(job.state) => Ok(()),
+                    Some(_) => Err(finished_error(id)),
                     None => Err(DdlError::JobNotFound { id }),
                 };
             };
-            if failure.is_some() && shows(stored.value.state) {
+            if failure.is_some() && is_applied(stored.value.state) {
                 return Ok(());
             }
             let mut next = stored.value.clone();
@@ -454,8 +454,8 @@ impl Drop for Ddl {
     }
 }
 
-fn too_late_to_alter(id: JobId) -> DdlError {
-    let reason = IS_OVER.into();
+fn cannot_alter_finished(id: JobId) -> DdlError {
+    let reason = ALREADY_FINISHED.into();
     DdlError::CannotAlter { id, reason }
 }
 

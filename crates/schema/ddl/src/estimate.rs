@@ -32,33 +32,33 @@ use ilmenite_backfill::sizing::{merge_resources, scan_bytes, shuffle_reader_byte
 use ilmenite_backfill::{Backfill, MAX_SHARED_RANGES, StorageLocation};
 
 /// The maximum time for which a build waits for its estimate.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// The maximum number of rows counted for the estimate of a starting build. `COUNTED_ON_REQUEST` is the
-/// higher limit for EXPLAIN.
-const COUNTED_FOR_BUILDS: u64 = 20_000;
-pub(crate) const COUNTED_ON_REQUEST: u64 = 2_000_000;
+const ESTIMATE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The maximum number of rows counted for the estimate of a starting build. `MAX_ROWS_COUNTED_ON_REQUEST` is
+/// the higher limit for EXPLAIN.
+const MAX_ROWS_COUNTED_FOR_BUILDS: u64 = 20_000;
+pub(crate) const MAX_ROWS_COUNTED_ON_REQUEST: u64 = 2_000_000;
 
 /// The number of regions that are read at a time. Beyond this number, adjacent regions of a table or
 /// partition are combined.
 const PAGE_REGIONS: usize = 1024;
 
 /// The minimum number of sampled rows needed to reject an import for its estimated size.
-const TELLING_ROWS: usize = 256;
+const MIN_SIGNIFICANT_ROWS: usize = 256;
 /// The fraction of an import's estimated size that is treated as a certain lower bound when checking for free
 /// disk space.
-const SURE_SHARE: f64 = 0.5;
+const LOWER_BOUND_SHARE: f64 = 0.5;
 
 /// The estimated size, duration and resource needs of a build.
 #[derive(Debug, Clone, PartialEq)]
 pub struct BuildEstimate {
     pub cost: BuildCost,
-    pub rows_known: RowCountSource,
+    pub row_count_source: RowCountSource,
     pub indexes: Vec<EstimatedIndex>,
     /// Whether the sort uses object storage.
     pub through_storage: bool,
     /// An explanation of why the build uses the in-memory shuffle or not. It is `None` if the shuffle does
     /// not apply to this build.
-    pub way: Option<String>,
+    pub strategy_reason: Option<String>,
     pub(crate) layout: Option<ShuffleLayout>,
     /// The most memory that the build reserves on a participating node.
     pub memory_bytes: u64,
@@ -68,7 +68,7 @@ pub struct BuildEstimate {
     pub threads: u32,
     /// The number of earlier builds on which the estimated duration is based. 0 means that the duration is
     /// unknown.
-    pub builds: usize,
+    pub past_builds: usize,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -94,19 +94,19 @@ pub struct ImportEstimate {
     pub new_rows: u64,
     pub new_bytes: u64,
     /// A lower bound on the free space that the import needs in the store, allowing for compression.
-    pub least_bytes: u64,
+    pub min_free_bytes: u64,
 }
 
 /// The size of a table or partition, or of several small partitions that share a subtask, according to the
 /// store's region statistics.
 struct TablePartSize {
     regions: Vec<Region>,
-    stored: u64,
+    stored_keys: u64,
     /// The number of read-index subtasks.
     subtasks: u64,
     /// The size of the rows parsed from an import's files. The estimate treats these rows like an additional
     /// partition.
-    made_bytes: u64,
+    parsed_bytes: u64,
 }
 
 /// Estimates builds from the state of one node. It changes nothing.
@@ -114,14 +114,14 @@ pub(crate) struct Estimator<'a> {
     pub store: &'a StoreRef,
     pub catalog: &'a Catalog,
     pub backfill: &'a Backfill,
-    pub pacer: &'a BuildThrottler,
+    pub throttler: &'a BuildThrottler,
     pub rows: &'a JobStore,
 }
 
 impl Estimator<'_> {
     /// Estimates a build that is about to start. Returns `None` if no estimate is available within
-    /// `PATIENCE`.
-    pub(crate) async fn estimate_of_build(&self, job: &Job) -> Option<BuildEstimate> {
+    /// `ESTIMATE_TIMEOUT`.
+    pub(crate) async fn estimate_starting_build(&self, job: &Job) -> Option<BuildEstimate> {
         let view = self.catalog.view();
         let table = view
             .table_by_id(job.table_id)
@@ -134,13 +134,16 @@ impl Estimator<'_> {
                 true => self.rows.storage_uri(job.id).await?,
                 false => None,
             };
-            self.estimate(job, table, uri.as_deref(), COUNTED_FOR_BUILDS)
+            self.estimate(job, table, uri.as_deref(), MAX_ROWS_COUNTED_FOR_BUILDS)
                 .await
                 .map(Some)
         };
-        let error = match tokio::time::timeout(PATIENCE, estimating).await {
+        let error = match tokio::time::timeout(ESTIMATE_TIMEOUT, estimating).await {
             Ok(Ok(estimate)) => {
-                if let Some(reason) = estimate.as_ref().and_then(|estimate| estimate.way.as_ref()) {
+                if let Some(reason) = estimate
+                    .as_ref()
+                    .and_then(|estimate| estimate.strategy_reason.as_ref())
+                {
                     tracing::info!(job = job.id, reason, "chose the sort strategy for the build");
                 }
                 return estimate;
@@ -169,13 +172,13 @@ impl Estimator<'_> {
     }
 
     /// Estimates the cost of building the indexes that the job adds to `table`, and of copying rows. At most
-    /// `countable` rows are counted exactly.
+    /// `max_counted_rows` rows are counted exactly.
     pub(crate) async fn estimate(
         &self,
         job: &Job,
         table: &TableInfo,
         uri: Option<&str>,
-        countable: u64,
+        max_counted_rows: u64,
     ) -> Result<BuildEstimate> {
         let workers = self.workers(job).await?;
         let parts = self.parts(table, &workers).await?;
@@ -184,7 +187,7 @@ impl Estimator<'_> {
         let indexes: Vec<&IndexInfo> = table.indexes.iter().filter(|i| added.contains(&i.id)).collect();
         let mut sample = TableSample::new(table, &indexes)?;
         let mut estimate = self
-            .measure(job, table, &parts, &indexes, &mut sample, countable)
+            .measure(job, table, &parts, &indexes, &mut sample, max_counted_rows)
             .await?;
         // A table that a single subtask scans is sorted by that subtask, so it needs no shuffle.
         if let [part] = &parts[..]
@@ -206,7 +209,7 @@ impl Estimator<'_> {
                     .collect(),
             });
             let layout = self.layout(job, sampled.collect(), &workers, part.subtasks);
-            estimate.way = Some(
+            estimate.strategy_reason = Some(
                 layout
                     .as_ref()
                     .map_or_else(String::clone, ShuffleLayout::describe),
@@ -214,7 +217,7 @@ impl Estimator<'_> {
             estimate.cost.is_shuffled = layout.is_ok();
             estimate.layout = layout.ok();
         }
-        self.reckon(job, &parts, &workers, uri, &indexes, &mut estimate)
+        self.complete_estimate(job, &parts, &workers, uri, &indexes, &mut estimate)
             .await?;
         Ok(estimate)
     }
@@ -229,16 +232,16 @@ impl Estimator<'_> {
     ) -> std::result::Result<ShuffleLayout, String> {
         let sorters = &workers.sorters;
         let can_push = self.backfill.transport.get().is_some();
-        let is_reached = |sorter: &ShuffleNode| can_push && !sorter.owner.status_address.is_empty();
+        let is_reachable = |sorter: &ShuffleNode| can_push && !sorter.owner.status_address.is_empty();
         if !job.reorg.shuffles {
             return Err("ilmenite_ddl_shuffle is OFF".into());
-        } else if workers.nodes > 1 && !sorters.iter().all(is_reached) {
+        } else if workers.nodes > 1 && !sorters.iter().all(is_reachable) {
             return Err("not all nodes have a status port".into());
         }
         ShuffleLayout::new(indexes, sorters, parts)
     }
 
-    /// Estimates the cost of an import from `first`, a sample of its first rows. The files contain `times`
+    /// Estimates the cost of an import from `first`, a sample of its first rows. The files contain `scale`
     /// times the sample's row count, and `readers` subtasks read them.
     pub(crate) async fn estimate_import(
         &self,
@@ -246,7 +249,7 @@ impl Estimator<'_> {
         table: &TableInfo,
         uri: Option<&str>,
         first: &KvBatch,
-        times: f64,
+        scale: f64,
         readers: u64,
     ) -> Result<ImportEstimate> {
         let workers = self.workers(job).await?;
@@ -254,9 +257,9 @@ impl Estimator<'_> {
             true => Vec::new(),
             false => self.parts(table, &workers).await?,
         };
-        let (mut old, mut new) = (TableSample::filling(table)?, TableSample::filling(table)?);
+        let (mut old, mut new) = (TableSample::for_import(table)?, TableSample::for_import(table)?);
         let mut build = self
-            .measure(job, table, &parts, &[], &mut old, COUNTED_FOR_BUILDS)
+            .measure(job, table, &parts, &[], &mut old, MAX_ROWS_COUNTED_FOR_BUILDS)
             .await?;
         new.add(first)?;
         let (Some(all), Some(old), Some(new)) = (
@@ -268,40 +271,41 @@ impl Estimator<'_> {
                 "cannot estimate the cost of the import: the sample of its rows is missing",
             ));
         };
-        let of_all = |n: u64| (n as f64 * times).round() as u64;
-        let packed = |sample: &mut SampledEntries, bytes: u64| match bytes {
+        let extrapolate = |n: u64| (n as f64 * scale).round() as u64;
+        let compressed = |sample: &mut SampledEntries, bytes: u64| match bytes {
             0 => Ok(0.0),
             _ => sample.stored_share(0).map(|share| share * bytes as f64),
         };
         let (old_rows, old_bytes) = (build.cost.rows, all.bytes);
-        let (new_rows, new_bytes) = (of_all(first.len() as u64), of_all(new.bytes));
-        let (old_packed, new_packed) = (packed(old, old_bytes)?, packed(new, new_bytes)?);
-        all.entries += of_all(new.keys.len() as u64);
+        let (new_rows, new_bytes) = (extrapolate(first.len() as u64), extrapolate(new.bytes));
+        let (old_compressed, new_compressed) = (compressed(old, old_bytes)?, compressed(new, new_bytes)?);
+        all.entries += extrapolate(new.keys.len() as u64);
         all.bytes += new_bytes;
         if build.through_storage {
-            all.stored_share = (old_packed + new_packed) / all.bytes.max(1) as f64;
+            all.stored_share = (old_compressed + new_compressed) / all.bytes.max(1) as f64;
         }
-        let made_bytes = of_all(first.bytes() as u64);
+        let parsed_bytes = extrapolate(first.bytes() as u64);
         build.cost.rows += new_rows;
-        build.cost.row_bytes += made_bytes;
-        parts.retain(|part| old_rows > 0 && part.stored > 0);
+        build.cost.row_bytes += parsed_bytes;
+        parts.retain(|part| old_rows > 0 && part.stored_keys > 0);
         parts.push(TablePartSize {
             regions: Vec::new(),
-            stored: 0,
+            stored_keys: 0,
             subtasks: readers,
-            made_bytes,
+            parsed_bytes,
         });
-        self.reckon(job, &parts, &workers, uri, &[], &mut build).await?;
+        self.complete_estimate(job, &parts, &workers, uri, &[], &mut build)
+            .await?;
         let is_counted = matches!(
-            build.rows_known,
+            build.row_count_source,
             RowCountSource::Counted | RowCountSource::ByStatistics(..0.1)
         );
         let known = [
-            is_counted.then_some(old_packed),
-            (first.len() >= TELLING_ROWS).then_some(new_packed),
+            is_counted.then_some(old_compressed),
+            (first.len() >= MIN_SIGNIFICANT_ROWS).then_some(new_compressed),
         ];
         Ok(ImportEstimate {
-            least_bytes: (known.into_iter().flatten().sum::<f64>() * SURE_SHARE) as u64,
+            min_free_bytes: (known.into_iter().flatten().sum::<f64>() * LOWER_BOUND_SHARE) as u64,
             build,
             old_rows,
             old_bytes,
@@ -337,16 +341,16 @@ impl Estimator<'_> {
             shared = joined
                 .filter(|(count, size)| subtasks == 1 && *count <= MAX_SHARED_RANGES && *size <= target);
             if let Some(last) = parts.last_mut().filter(|_| shared.is_some()) {
-                last.stored += stored;
+                last.stored_keys += stored;
                 last.regions.extend(regions);
                 continue;
             }
             shared = (subtasks == 1).then(|| (1, bytes(&regions)));
             parts.push(TablePartSize {
                 regions,
-                stored,
+                stored_keys: stored,
                 subtasks,
-                made_bytes: 0,
+                parsed_bytes: 0,
             });
         }
         Ok(parts)
@@ -389,17 +393,17 @@ impl Estimator<'_> {
         parts: &[TablePartSize],
         indexes: &[&IndexInfo],
         sample: &mut TableSample,
-        countable: u64,
+        max_counted_rows: u64,
     ) -> Result<BuildEstimate> {
         let regions: Vec<&Region> = parts.iter().flat_map(|part| &part.regions).collect();
         let is_whole = self.fill(sample, &regions).await?;
-        let (rows, rows_known) = match is_whole {
+        let (rows, row_count_source) = match is_whole {
             true => (sample.rows, RowCountSource::Counted),
-            false => self.count_rows(table, &regions, countable).await?,
+            false => self.count_rows(table, &regions, max_counted_rows).await?,
         };
         let rows = rows.max(sample.rows);
         let sampled = sample.rows.max(1);
-        let of_all = |n: u64| (u128::from(n) * u128::from(rows) / u128::from(sampled)) as u64;
+        let extrapolate = |n: u64| (u128::from(n) * u128::from(rows) / u128::from(sampled)) as u64;
         let names = indexes.iter().map(|index| Some(index.name.original.clone()));
         let mut estimated = Vec::new();
         for (name, entries) in names.chain([None]).zip(&mut sample.entries) {
@@ -409,36 +413,36 @@ impl Estimator<'_> {
             };
             estimated.push(EstimatedIndex {
                 name,
-                entries: of_all(entries.keys.len() as u64),
-                bytes: of_all(entries.bytes),
+                entries: extrapolate(entries.keys.len() as u64),
+                bytes: extrapolate(entries.bytes),
                 error: if is_whole { 0.0 } else { entries.error() },
                 stored_share,
             });
         }
         Ok(BuildEstimate {
             indexes: estimated,
-            rows_known,
+            row_count_source,
             cost: BuildCost {
                 rows,
-                row_bytes: of_all(sample.row_bytes),
-                load: self.pacer.load(),
-                share: self.pacer.share(),
-                processors: self.pacer.processors(),
+                row_bytes: extrapolate(sample.row_bytes),
+                load: self.throttler.load(),
+                share: self.throttler.share(),
+                processors: self.throttler.allowed_cpus(),
                 ..BuildCost::default()
             },
             through_storage: job.reorg.use_cloud_storage,
-            way: None,
+            strategy_reason: None,
             layout: None,
             memory_bytes: 0,
             disk_bytes: 0,
             threads: 0,
-            builds: 0,
+            past_builds: 0,
         })
     }
 
     /// Completes `estimate` by deriving the duration, memory, disk space and object storage traffic from the
     /// data size.
-    async fn reckon(
+    async fn complete_estimate(
         &self,
         job: &Job,
         parts: &[TablePartSize],
@@ -454,9 +458,9 @@ impl Estimator<'_> {
         let rates = BuildHistory::read(self.store).await?;
         let through_storage = estimate.through_storage;
         let slot_bytes = self.backfill.slot_budget_bytes();
-        let least = RunSorter::min_budget_bytes(&storage) as u64;
-        let (_, sorter_bytes) = sorters_per_scan(slot_bytes, estimate.indexes.len(), least);
-        let stored: u64 = parts.iter().map(|part| part.stored).sum();
+        let min_sorter_bytes = RunSorter::min_budget_bytes(&storage) as u64;
+        let (_, sorter_bytes) = sorters_per_scan(slot_bytes, estimate.indexes.len(), min_sorter_bytes);
+        let stored: u64 = parts.iter().map(|part| part.stored_keys).sum();
         let subtasks: u64 = parts.iter().map(|part| part.subtasks).sum();
         let (mut sorted, mut ranges) = (SortCostEstimate::default(), 0);
         for (at, index) in estimate.indexes.iter().enumerate() {
@@ -464,21 +468,21 @@ impl Estimator<'_> {
             estimate.cost.bytes += index.bytes;
             let prefixes = u64::from(index.name.is_some()) * index.entries * INDEX_PREFIX_LEN as u64;
             let all_bytes = index.bytes.saturating_sub(prefixes);
-            let is_of_all_parts = indexes.get(at).is_none_or(|index| index.is_global());
+            let spans_all_parts = indexes.get(at).is_none_or(|index| index.is_global());
             // A local index is sorted separately for each partition, and any other index as a whole. Each
             // pair gives the fraction of the index's entries in one such sort, and the number of subtasks
             // that scan its rows.
-            let alone: Vec<(f64, u64)> = match is_of_all_parts || parts.len() == 1 {
+            let sorts: Vec<(f64, u64)> = match spans_all_parts || parts.len() == 1 {
                 true => vec![(1.0, subtasks)],
                 false => parts
                     .iter()
-                    .map(|part| (part.stored as f64 / stored.max(1) as f64, part.subtasks))
+                    .map(|part| (part.stored_keys as f64 / stored.max(1) as f64, part.subtasks))
                     .collect(),
             };
-            for (share, sorters) in alone {
-                let of_part = |n: u64| (n as f64 * share) as u64;
-                let entries = of_part(index.entries);
-                let bytes = of_part(all_bytes);
+            for (share, sorters) in sorts {
+                let scaled = |n: u64| (n as f64 * share) as u64;
+                let entries = scaled(index.entries);
+                let bytes = scaled(all_bytes);
                 let unsorted = SortWorkload {
                     entries,
                     bytes,
@@ -510,9 +514,9 @@ impl Estimator<'_> {
             // Each byte is uploaded once and downloaded once, and again in each merge pass.
             cost.object_bytes = 2 * sorted.stored_bytes * u64::from(1 + sorted.passes);
         }
-        let way = BuildStrategy {
+        let strategy = BuildStrategy {
             reads: subtasks,
-            made_bytes: parts.iter().map(|part| part.made_bytes).sum(),
+            parsed_bytes: parts.iter().map(|part| part.parsed_bytes).sum(),
             ranges,
             sorted,
             through_storage,
@@ -521,9 +525,9 @@ impl Estimator<'_> {
             verify: job.reorg.verify,
         };
         cost.write_speed = job.reorg.max_write_speed;
-        estimate.builds = way.predict_cost(cost, workers, &rates);
+        estimate.past_builds = strategy.predict_cost(cost, workers, &rates);
         // A subtask that sorts or merges reserves its slot's whole budget, however little of it is used.
-        let threads = u64::from(workers.threads_of_one.min(estimate.threads));
+        let threads = u64::from(workers.max_node_threads.min(estimate.threads));
         let reserved = match cost.is_shuffled {
             true => cost.bytes + cost.entries * 40 + threads * shuffle_reader_bytes(ranges as usize),
             false => threads * slot_bytes,
@@ -552,16 +556,16 @@ impl Estimator<'_> {
         let (scope, here) = (&job.reorg.target_scope, self.catalog.local_id());
         // As in `submit_backfill`, a local sort is pinned to this node, because other nodes cannot read its
         // sorted runs.
-        let only_here = !job.reorg.use_cloud_storage && !here.is_empty();
+        let is_local_only = !job.reorg.use_cloud_storage && !here.is_empty();
         let mut workers = AvailableWorkers {
             nodes: 0,
             slots: 0,
             threads: 0,
-            threads_of_one: 1,
+            max_node_threads: 1,
             sorters: Vec::new(),
         };
         for node in self.catalog.live_nodes().await? {
-            let takes_part = match only_here {
+            let takes_part = match is_local_only {
                 true => node.local_id == here,
                 false => scope.is_empty() || *scope == node.service_scope,
             };
@@ -573,7 +577,7 @@ impl Estimator<'_> {
                 workers.nodes += 1;
                 workers.slots += node.slots;
                 workers.threads += threads;
-                workers.threads_of_one = workers.threads_of_one.max(threads);
+                workers.max_node_threads = workers.max_node_threads.max(threads);
                 if !node.shuffles {
                     continue;
                 }

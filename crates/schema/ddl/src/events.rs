@@ -11,7 +11,7 @@ use crate::ddl::Ddl;
 use crate::job::{EVENT_PREFIX, EventKind, JobEvent};
 
 /// The maximum number of events read at a time.
-const BATCH: usize = 64;
+const BATCH_EVENTS: usize = 64;
 
 /// The state for reporting delayed jobs to the webhook: the jobs that were blocked or throttled in the
 /// owner's previous poll, and the delays that have already been reported.
@@ -25,7 +25,7 @@ impl Ddl {
     /// Returns a batch of the oldest undelivered events.
     pub async fn events(&self) -> Result<Vec<JobEvent>> {
         let options = ScanOptions {
-            limit: BATCH,
+            limit: BATCH_EVENTS,
             ..ScanOptions::default()
         };
         let events = rows::scan(&self.worker.store, KeyRange::prefix(EVENT_PREFIX), options).await?;
@@ -61,7 +61,7 @@ impl Ddl {
             );
             found.insert((row.job_id, EventKind::Blocked), reason);
         }
-        if let Some(reason) = self.worker.pacer.reason().await {
+        if let Some(reason) = self.worker.throttler.reason().await {
             let live = self.worker.live.lock();
             let builds = live
                 .keys()

@@ -40,8 +40,10 @@ pub(crate) fn admit(followed: &dyn FollowedTables, statement: &DdlStatement) -> 
         (DdlStatement::AlterTable { actions, .. }, _) if actions.iter().all(may_be_local) => {
             Ok(JobOrigin::Local)
         }
-        (_, Some(table)) if !table.is_empty() => Err(refusal(&format!("{}.{table}", object.schema))),
-        _ => Err(refusal(&object.schema)),
+        (_, Some(table)) if !table.is_empty() => {
+            Err(followed_object_error(&format!("{}.{table}", object.schema)))
+        }
+        _ => Err(followed_object_error(&object.schema)),
     }
 }
 
@@ -58,7 +60,7 @@ fn may_be_local(action: &AlterAction) -> bool {
 }
 
 /// Returns the error for a client's change to the followed table or database `name`.
-pub(crate) fn refusal(name: &str) -> DdlError {
+pub(crate) fn followed_object_error(name: &str) -> DdlError {
     DdlError::Expression {
         code: ilmenite_error::code::read_only_server,
         message: format!(

@@ -352,7 +352,7 @@ impl Job {
         let announces = settings.announces && !statement.changes_only_locks();
         Job {
             id,
-            kind: JobType::of(&statement),
+            kind: JobType::from_statement(&statement),
             state: JobState::Queueing,
             plan: JobPlan::default(),
             stage: JobStage::Begin,
@@ -450,14 +450,14 @@ impl Job {
     }
 
     /// Returns whether the job adds an index or a column.
-    pub(crate) fn adds(&self) -> bool {
+    pub(crate) fn adds_index_or_column(&self) -> bool {
         let mut subjobs = self.subjobs.iter();
         subjobs.any(|s| s.added_index().is_some() || s.added_column().is_some())
     }
 
     /// Returns whether publishing the change replaces columns, indexes or rows with copies that the job
     /// built, or adds or drops a clustered primary key.
-    pub(crate) fn replaces(&self) -> bool {
+    pub(crate) fn replaces_objects(&self) -> bool {
         let replaces = |s: &SubJob| s.shadow_of.is_some() || s.fills_from_default || s.drops_when_published;
         self.changes_row_keys() || self.subjobs.iter().any(replaces)
     }
@@ -547,8 +547,8 @@ impl Job {
         let Some((window, opens_ms)) = self.waits_for_window(now) else {
             return false;
         };
-        let (when, opens) = (&self.reorg.window, window.local(opens_ms));
-        self.pause_reason = format!("outside the DDL time window {when}; resumes at {opens}");
+        let (window_text, opens) = (&self.reorg.window, window.format_local(opens_ms));
+        self.pause_reason = format!("outside the DDL time window {window_text}; resumes at {opens}");
         self.state = JobState::Pausing;
         self.goes_on_at_ms = opens_ms;
         true

@@ -18,7 +18,7 @@ use ilmenite_catalog::{LockMode, Meta, SchemaView, TableId};
 use ilmenite_error::Error;
 use ilmenite_store::{Transaction, TxnMode};
 
-use crate::estimate::{BuildEstimate, COUNTED_ON_REQUEST};
+use crate::estimate::{BuildEstimate, MAX_ROWS_COUNTED_ON_REQUEST};
 use crate::job::{ChangeWorkKind, JobType};
 use crate::worker::Worker;
 use crate::worker::dry_run::{DryRun, dry_run};
@@ -93,7 +93,7 @@ impl Simulation {
     }
 
     /// Returns the kind of work that a change needs, without applying the change.
-    pub fn work_of<'a>(&'a mut self, request: &'a JobRequest) -> BoxFuture<'a, Result<ChangeWorkKind>> {
+    pub fn work_kind<'a>(&'a mut self, request: &'a JobRequest) -> BoxFuture<'a, Result<ChangeWorkKind>> {
         Box::pin(async move {
             let savepoint = self.txn.savepoint();
             let run = dry_run(&mut self.txn, &self.schema, request).await;
@@ -167,7 +167,10 @@ impl Simulation {
         };
         if let Some(table) = &run.table {
             let uri = Some(&*request.settings.cloud_storage_uri).filter(|uri| !uri.is_empty());
-            preview.build = match estimator.estimate(job, table, uri, COUNTED_ON_REQUEST).await {
+            preview.build = match estimator
+                .estimate(job, table, uri, MAX_ROWS_COUNTED_ON_REQUEST)
+                .await
+            {
                 // The sampled rows lack the values that earlier simulated changes would have written.
                 Err(_) if view.table_by_id(table.id) != self.stored.table_by_id(table.id) => None,
                 estimate => Some(estimate?),

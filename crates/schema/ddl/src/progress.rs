@@ -32,20 +32,20 @@ pub struct JobProgress {
 }
 
 /// The default percentage of each build step, used if the build has no estimate.
-const SHARES: [f64; BUILD_STEPS.len()] = [45.0, 15.0, 25.0, 5.0, 10.0];
+const DEFAULT_SHARES: [f64; BUILD_STEPS.len()] = [45.0, 15.0, 25.0, 5.0, 10.0];
 
 /// The minimum fraction of the overall progress that is assigned to a step. It keeps the percentage moving if
 /// a step that was expected to be empty has work.
-const LEAST_SHARE: f64 = 0.01;
+const MIN_STEP_SHARE: f64 = 0.01;
 
 /// The percentage of the overall progress that is assigned to each step in which an import resolves duplicate
 /// keys. Together these steps account for 50 %.
 const RESOLVING_SHARES: [f64; RESOLVING_STEPS.len()] = [40.0, 4.0, 6.0];
 
-/// The minimum length of the interval over which the recent speed is measured; `MAX_LATELY_SECONDS` is the
-/// maximum. Over a shorter interval, the speed depends mostly on when subtasks happen to finish.
-const MIN_LATELY_SECONDS: f64 = 20.0;
-const MAX_LATELY_SECONDS: f64 = 600.0;
+/// The minimum length of the interval over which the recent speed is measured; `MAX_SPEED_WINDOW_SECONDS` is
+/// the maximum. Over a shorter interval, the speed depends mostly on when subtasks happen to finish.
+const MIN_SPEED_WINDOW_SECONDS: f64 = 20.0;
+const MAX_SPEED_WINDOW_SECONDS: f64 = 600.0;
 /// The minimum interval over which the build's speed is measured after an operator has changed its limits. A
 /// short interval under the new limits predicts the ETA better than a long one under the old limits.
 const MIN_CHANGED_SECONDS: f64 = 2.0;
@@ -54,7 +54,7 @@ const MIN_CHANGED_SECONDS: f64 = 2.0;
 /// subtracts that wait from the elapsed time to find the speed of the other work. This fraction of the wait
 /// is then added to both the actual and the planned time of that work, which keeps their ratio stable when
 /// both are small.
-const LIMIT_DOUBT: f64 = 0.1;
+const LIMIT_RELATIVE_ERROR: f64 = 0.1;
 
 const READING: &str = BUILD_STEPS[READ_STEP];
 const WRITING: &str = BUILD_STEPS[INGEST_STEP];
@@ -76,7 +76,7 @@ struct ProgressPhase {
 /// between now and the start of the build (`began`) or the last change of its limits (`changed`). The first
 /// half is excluded because the load and the throttling may have differed then. `earlier` is sorted oldest
 /// first.
-fn lately(
+fn speed_window_start(
     percent: f64,
     began: f64,
     changed: Option<ProgressPoint>,
@@ -84,14 +84,16 @@ fn lately(
 ) -> ProgressPoint {
     // Ignore progress points from before the build's current attempt began, because a restart resets the
     // progress.
-    let is_within = |&(ago, then): &ProgressPoint, least: f64, most: f64| {
-        (least..most).contains(&ago) && 0.0 < then && then < percent
+    let is_within = |&(ago, past_percent): &ProgressPoint, min_seconds: f64, max_seconds: f64| {
+        (min_seconds..max_seconds).contains(&ago) && 0.0 < past_percent && past_percent < percent
     };
     let changed = changed.filter(|at| is_within(at, MIN_CHANGED_SECONDS, began));
     let first = changed.unwrap_or((began, 0.0));
-    let least = (first.0 / 2.0).clamp(MIN_LATELY_SECONDS, MAX_LATELY_SECONDS);
+    let min_seconds = (first.0 / 2.0).clamp(MIN_SPEED_WINDOW_SECONDS, MAX_SPEED_WINDOW_SECONDS);
     let mut earlier = earlier.iter().copied();
-    earlier.rfind(|at| is_within(at, least, first.0)).unwrap_or(first)
+    earlier
+        .rfind(|at| is_within(at, min_seconds, first.0))
+        .unwrap_or(first)
 }
 
 /// The estimated work between two progress percentages.
@@ -122,18 +124,19 @@ impl WorkInterval {
 /// Returns the ETA in seconds. `limit_seconds` is the minimum time for all ingestion under the write speed
 /// limit. The limit slows only ingestion, so time spent waiting for it is not used to predict the speed of
 /// other work.
-fn seconds_to_go(
+fn remaining_seconds(
     phases: &[ProgressPhase],
     percent: f64,
-    (ago, then): ProgressPoint,
+    (ago, past_percent): ProgressPoint,
     limit_seconds: f64,
 ) -> f64 {
-    let done = WorkInterval::between(phases, then, percent);
+    let done = WorkInterval::between(phases, past_percent, percent);
     let mut slowness = ago / (done.writing_seconds + done.other_seconds);
-    let held = done.written * limit_seconds;
-    if held > 0.0 {
-        let doubt = LIMIT_DOUBT * held;
-        slowness = slowness.min(((ago - held).max(0.0) + doubt) / (done.other_seconds + doubt));
+    let throttled_seconds = done.written * limit_seconds;
+    if throttled_seconds > 0.0 {
+        let error_seconds = LIMIT_RELATIVE_ERROR * throttled_seconds;
+        slowness = slowness
+            .min(((ago - throttled_seconds).max(0.0) + error_seconds) / (done.other_seconds + error_seconds));
     }
     let left = WorkInterval::between(phases, percent, 100.0);
     slowness * left.other_seconds + (slowness * left.writing_seconds).max(left.written * limit_seconds)
@@ -141,9 +144,11 @@ fn seconds_to_go(
 
 /// Returns the job's estimate if it is usable for progress. An import's estimate is not usable, because it
 /// covers only the table's existing rows.
-fn reckoned(job: &Job) -> Option<BuildCost> {
-    let tells = |cost: &BuildCost| cost.free_seconds.iter().sum::<f64>() > 0.0;
-    job.estimated.filter(tells).filter(|_| !job.statement.imports())
+fn usable_estimate(job: &Job) -> Option<BuildCost> {
+    let is_usable = |cost: &BuildCost| cost.free_seconds.iter().sum::<f64>() > 0.0;
+    job.estimated
+        .filter(is_usable)
+        .filter(|_| !job.statement.imports())
 }
 
 /// Returns a job's phases in execution order. `step` is the name of any one of them.
@@ -158,7 +163,9 @@ fn phases(job: &Job, step: &'static str) -> Vec<ProgressPhase> {
         .import()
         .is_some_and(ImportInto::resolves_duplicates)
     {
-        let building = BUILD_STEPS.into_iter().zip(SHARES.map(|share| share / 2.0));
+        let building = BUILD_STEPS
+            .into_iter()
+            .zip(DEFAULT_SHARES.map(|share| share / 2.0));
         let resolving = RESOLVING_STEPS.into_iter().zip(RESOLVING_SHARES);
         return resolving.chain(building).map(by_share).collect();
     }
@@ -166,16 +173,20 @@ fn phases(job: &Job, step: &'static str) -> Vec<ProgressPhase> {
         // The job only validates existing rows.
         return vec![by_share((step, 100.0))];
     }
-    match reckoned(job) {
+    match usable_estimate(job) {
         Some(cost) => planned_phases(&cost),
-        None => BUILD_STEPS.into_iter().zip(SHARES).map(by_share).collect(),
+        None => BUILD_STEPS
+            .into_iter()
+            .zip(DEFAULT_SHARES)
+            .map(by_share)
+            .collect(),
     }
 }
 
 fn planned_phases(cost: &BuildCost) -> Vec<ProgressPhase> {
     let [planned, free] = [cost.planned_seconds(), cost.free_seconds].map(|steps| {
-        let least = LEAST_SHARE * steps.iter().sum::<f64>();
-        steps.map(|seconds| seconds.max(least))
+        let min_seconds = MIN_STEP_SHARE * steps.iter().sum::<f64>();
+        steps.map(|seconds| seconds.max(min_seconds))
     });
     let all: f64 = planned.iter().sum();
     let phase = |at: usize| ProgressPhase {
@@ -206,9 +217,9 @@ fn planned_phases(cost: &BuildCost) -> Vec<ProgressPhase> {
 fn percent(phases: &[ProgressPhase], step: &str, done: f64, written: f64) -> f64 {
     let now = phases.iter().take_while(|phase| phase.name != step).count();
     let shares = phases.iter().enumerate().map(|(at, phase)| {
-        let by_its_step = if at == now { done } else { f64::from(at < now) };
+        let step_fraction = if at == now { done } else { f64::from(at < now) };
         let ahead = if phase.name == WRITING { written } else { 0.0 };
-        phase.share * (ahead + (1.0 - ahead) * by_its_step).max(by_its_step)
+        phase.share * (ahead + (1.0 - ahead) * step_fraction).max(step_fraction)
     });
     shares.sum()
 }
@@ -216,13 +227,13 @@ fn percent(phases: &[ProgressPhase], step: &str, done: f64, written: f64) -> f64
 /// Returns the minimum time that ingesting all entries takes under the job's current write speed limit. The
 /// estimated size is corrected by the row count extrapolated from the scan so far.
 fn limit_seconds(job: &Job, reading: Option<&StepProgress>) -> f64 {
-    let Some(cost) = reckoned(job) else {
+    let Some(cost) = usable_estimate(job) else {
         return 0.0;
     };
     let grown = reading.filter(|step| step.done > 0.0).map_or(1.0, |step| {
         step.progress.rows as f64 * f64::from(step.subtasks) / step.done / cost.rows.max(1) as f64
     });
-    grown * cost.least_writing_seconds(job.reorg.max_write_speed)
+    grown * cost.min_ingest_seconds(job.reorg.max_write_speed)
 }
 
 impl JobProgress {
@@ -231,7 +242,7 @@ impl JobProgress {
     ///
     /// `earlier` contains past pairs of Unix milliseconds and percentage, in ascending order. `changed` is
     /// such a pair for the last change of the build's limits.
-    pub(crate) fn of(
+    pub(crate) fn from_tasks(
         job: &Job,
         tasks: &[TaskStatus],
         earlier: &[(u64, f64)],
@@ -264,15 +275,15 @@ impl JobProgress {
         let reading = steps()
             .filter(|step| matches!(step.name, "read-keys" | "read-index" | "validate" | "count-rows"));
         let since = |ms: u64| job.pauses.worked_seconds(ms..now.millis());
-        let is_at_work = job.state != JobState::Paused && job.stage != JobStage::Postponed;
+        let is_running = job.state != JobState::Paused && job.stage != JobStage::Postponed;
         let step_seconds = step
             .start_time_ms
             .map(since)
-            .filter(|seconds| is_at_work && *seconds > 0.0);
-        let before_now = |(ms, then): (u64, f64)| (since(ms), then);
+            .filter(|seconds| is_running && *seconds > 0.0);
+        let before_now = |(ms, past_percent): (u64, f64)| (since(ms), past_percent);
         let earlier: Vec<ProgressPoint> = earlier.iter().copied().map(before_now).collect();
         let began = since(first.task.create_time_ms);
-        let from = lately(percent, began, changed.map(before_now), &earlier);
+        let from = speed_window_start(percent, began, changed.map(before_now), &earlier);
         Some(JobProgress {
             phase,
             percent,
@@ -281,8 +292,8 @@ impl JobProgress {
             rows_handled: sum.rows + sum.rows_written,
             bytes: sum.bytes + sum.bytes_written,
             object_requests: sum.object_requests,
-            eta_seconds: (is_at_work && (1.0..100.0).contains(&percent))
-                .then(|| seconds_to_go(&phases, percent, from, limit_seconds(job, read_index))),
+            eta_seconds: (is_running && (1.0..100.0).contains(&percent))
+                .then(|| remaining_seconds(&phases, percent, from, limit_seconds(job, read_index))),
             subtasks: steps().map(|step| step.subtasks).sum(),
             subtasks_done: steps().map(|step| step.succeeded).sum(),
         })
@@ -306,7 +317,13 @@ mod tests {
     #[test]
     fn eta_follows_the_recent_speed() {
         let at_half = |began: f64, changed: Option<ProgressPoint>, earlier: &[ProgressPoint]| {
-            seconds_to_go(&planned(0), 50.0, lately(50.0, began, changed, earlier), 0.0).round()
+            remaining_seconds(
+                &planned(0),
+                50.0,
+                speed_window_start(50.0, began, changed, earlier),
+                0.0,
+            )
+            .round()
         };
         assert_eq!(at_half(100.0, None, &[]), 100.0);
         assert_eq!(at_half(10.0, None, &[(6.0, 40.0)]), 10.0, "too short a while");
@@ -335,15 +352,15 @@ mod tests {
             percent(&limited, READING, 1.0, 0.5),
         );
         assert_eq!((read.round(), half.round()), (4.0, 50.0));
-        near(seconds_to_go(&limited, read, (4.0, 0.0), 100.0), 102.0);
-        near(seconds_to_go(&limited, half, (54.0, 0.0), 100.0), 52.0);
+        near(remaining_seconds(&limited, read, (4.0, 0.0), 100.0), 102.0);
+        near(remaining_seconds(&limited, half, (54.0, 0.0), 100.0), 52.0);
         let verifying = percent(&limited, "verify", 0.0, 1.0);
-        near(seconds_to_go(&limited, verifying, (104.0, 0.0), 100.0), 2.0);
+        near(remaining_seconds(&limited, verifying, (104.0, 0.0), 100.0), 2.0);
         // The limit is removed, or set, in mid-build, on a machine that is half as fast as estimated.
-        near(seconds_to_go(&limited, read, (8.0, 0.0), 0.0), 12.0);
+        near(remaining_seconds(&limited, read, (8.0, 0.0), 0.0), 12.0);
         let free = planned(0);
         let read = percent(&free, READING, 1.0, 0.0);
-        near(seconds_to_go(&free, read, (8.0, 0.0), 100.0), 104.0);
+        near(remaining_seconds(&free, read, (8.0, 0.0), 100.0), 104.0);
     }
 
     #[test]

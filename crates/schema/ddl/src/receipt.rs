@@ -36,7 +36,7 @@ json_codec!(JobReceipt);
 
 impl JobReceipt {
     /// Returns whether the statement needs another job, because this one failed and nothing records that.
-    pub fn is_void(&self) -> bool {
+    pub fn needs_resubmission(&self) -> bool {
         self.succeeded == Some(false) && self.background.is_empty()
     }
 }
@@ -70,7 +70,10 @@ impl JobTicket<'_> {
             ScanOptions::default(),
         )
         .await?;
-        if let Some(earlier) = known.iter().find(|row| row.key == key && !row.value.is_void()) {
+        if let Some(earlier) = known
+            .iter()
+            .find(|row| row.key == key && !row.value.needs_resubmission())
+        {
             return Ok(Some(earlier.value.job));
         }
         known.retain(|row| row.key != key && row.value.succeeded.is_some());

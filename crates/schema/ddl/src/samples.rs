@@ -85,7 +85,7 @@ struct BuildLimits {
 }
 
 impl JobSamples {
-    fn note(&mut self, allowed: BuildLimits, at_ms: u64, percent: f64) {
+    fn record_limits(&mut self, allowed: BuildLimits, at_ms: u64, percent: f64) {
         let before = self.allowed.replace(allowed);
         if before.is_some_and(|before| before != allowed) {
             self.changed = Some((at_ms, percent));
@@ -148,7 +148,7 @@ impl Ddl {
     }
 
     /// Samples the builds that this node drives, until the future is dropped.
-    pub async fn keep_samples(self: Arc<Self>) {
+    pub async fn run_sampler(self: Arc<Self>) {
         let mut last = ProgressSnapshot::new();
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -161,11 +161,11 @@ impl Ddl {
 
     async fn sample(&self, last: &ProgressSnapshot) -> Result<ProgressSnapshot> {
         let ids: Vec<JobId> = self.worker.live.lock().keys().copied().collect();
-        let mut look = ProgressSnapshot::new();
+        let mut measurements = ProgressSnapshot::new();
         for job_id in ids {
             if let Some(mut skipped) = last.get(&job_id).filter(|last| last.passes_to_skip > 0).cloned() {
                 skipped.passes_to_skip -= 1;
-                look.insert(job_id, skipped);
+                measurements.insert(job_id, skipped);
                 continue;
             }
             let Some((Some(now), retry)) = self.job(job_id).await?.map(|job| (job.progress, job.retry))
@@ -176,21 +176,21 @@ impl Ddl {
             let mut passes_to_skip = 0;
             if let Some(last) = last.get(&job_id) {
                 let before = &last.progress;
-                let paces = self.worker.pacer.paces().await?;
+                let throttling = self.worker.throttler.all_nodes_throttling().await?;
                 let mut samples = self.samples_of(job_id).await?.unwrap_or(JobSamples {
                     job_id,
                     ..JobSamples::default()
                 });
                 if let Some(job) = self.job_details(job_id).await? {
-                    let pace = self.worker.pacer.pace();
+                    let pace = self.worker.throttler.limits();
                     let allowed = BuildLimits {
                         threads: job.reorg.concurrency,
                         write_speed: job.reorg.max_write_speed,
                         time_percent: pace.max_percent,
                         target_p99: pace.target_p99,
-                        nodes: paces.len(),
+                        nodes: throttling.len(),
                     };
-                    samples.note(allowed, end_ms, now.percent);
+                    samples.record_limits(allowed, end_ms, now.percent);
                 }
                 samples.add(JobSample {
                     start_ms: last.time_ms,
@@ -199,13 +199,13 @@ impl Ddl {
                     percent: now.percent,
                     rows: now.rows_handled.saturating_sub(before.rows_handled),
                     bytes: now.bytes.saturating_sub(before.bytes),
-                    p99_micros: paces.iter().map(|pace| pace.p99_micros).max().unwrap_or(0),
+                    p99_micros: throttling.iter().map(|pace| pace.p99_micros).max().unwrap_or(0),
                     error: retry.map(|retry| {
                         let message = retry.error.message;
                         message[..message.floor_char_boundary(ERROR_BYTES_MAX)].to_owned()
                     }),
                 });
-                passes_to_skip = samples.passes_to_skip(paces.len());
+                passes_to_skip = samples.passes_to_skip(throttling.len());
                 let mut change = ConditionalWrite::default();
                 change.put(samples_key(job_id), encode(&samples)?);
                 // Samples are only informational, so losing them in a crash or to another owner's write is
@@ -221,9 +221,9 @@ impl Ddl {
                 progress: now,
                 passes_to_skip,
             };
-            look.insert(job_id, measurement);
+            measurements.insert(job_id, measurement);
         }
-        Ok(look)
+        Ok(measurements)
     }
 }
 
@@ -257,10 +257,10 @@ fn merging_bounds_the_sample_count_and_preserves_totals_and_peak_latency() {
 #[test]
 fn last_change_of_the_build_limits_is_recorded() {
     let (mut all, first) = (JobSamples::default(), BuildLimits::default());
-    all.note(first, 2000, 10.0);
+    all.record_limits(first, 2000, 10.0);
     assert_eq!(all.changed, None);
-    all.note(BuildLimits { nodes: 2, ..first }, 4000, 20.0);
-    all.note(BuildLimits { nodes: 2, ..first }, 6000, 40.0);
+    all.record_limits(BuildLimits { nodes: 2, ..first }, 4000, 20.0);
+    all.record_limits(BuildLimits { nodes: 2, ..first }, 6000, 40.0);
     assert_eq!(all.changed, Some((4000, 20.0)));
 }
 

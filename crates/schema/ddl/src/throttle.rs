@@ -18,27 +18,27 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// The interval between measurements of statement latency. `HOLDING_ROUND` is used instead while a latency
-/// target is set.
-const ROUND: Duration = Duration::from_secs(1);
-const HOLDING_ROUND: Duration = Duration::from_millis(250);
+/// The interval between measurements of statement latency. `THROTTLING_INTERVAL` is used instead while a
+/// latency target is set.
+const MEASUREMENT_INTERVAL: Duration = Duration::from_secs(1);
+const THROTTLING_INTERVAL: Duration = Duration::from_millis(250);
 /// The minimum number of statements for a meaningful p99. Measurement rounds are combined until it is
-/// reached, for at most `MAX_WHILE`.
+/// reached, for at most `MAX_MEASUREMENT_PERIOD`.
 const MIN_STATEMENTS: u64 = 500;
-const MAX_WHILE: Duration = Duration::from_secs(3);
+const MAX_MEASUREMENT_PERIOD: Duration = Duration::from_secs(3);
 /// A node that runs fewer statements than this in a measurement period counts as idle.
-const FEW_STATEMENTS: u64 = 6;
+const IDLE_STATEMENTS: u64 = 6;
 /// The timeout for reading the other nodes' latencies.
-const PATIENCE: Duration = Duration::from_millis(500);
+const NODE_READ_TIMEOUT: Duration = Duration::from_millis(500);
 /// If the fraction of time for which builds may run changes by more than this threshold, the new value is
 /// published to the other nodes immediately.
-const NEWS: u32 = FULL_SHARE / 5;
+const PUBLISH_THRESHOLD: u32 = FULL_SHARE / 5;
 /// The number of recent measurement rounds from which the CPU cost per statement is estimated.
-const COSTED_ROUNDS: usize = 5;
+const COST_SAMPLE_ROUNDS: usize = 5;
 /// When the CPU cost per statement is estimated, a measurement round is ignored if its statement rate was
 /// lower than the current rate by more than this factor. In such a round, unrelated CPU use is divided among
 /// few statements and inflates their cost.
-const TOO_FEW: f64 = 20.0;
+const MAX_RATE_RATIO: f64 = 20.0;
 
 /// The throttling limits for a node's builds.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -53,30 +53,30 @@ pub struct ThrottleLimits {
 pub(crate) struct BuildThrottler {
     catalog: Arc<Catalog>,
     memory: MemoryBudget,
-    pace: Mutex<ThrottleLimits>,
+    limits: Mutex<ThrottleLimits>,
     demand: Mutex<CpuDemandEstimator>,
 }
 
 impl BuildThrottler {
     pub(crate) fn new(catalog: Arc<Catalog>, memory: MemoryBudget) -> Arc<BuildThrottler> {
-        let pace = ThrottleLimits {
+        let limits = ThrottleLimits {
             target_p99: None,
             max_percent: 100,
         };
         Arc::new(BuildThrottler {
             catalog,
             memory,
-            pace: Mutex::new(pace),
+            limits: Mutex::new(limits),
             demand: Mutex::default(),
         })
     }
 
-    pub(crate) fn set(&self, pace: ThrottleLimits) {
-        *self.pace.lock() = pace;
+    pub(crate) fn set_limits(&self, limits: ThrottleLimits) {
+        *self.limits.lock() = limits;
     }
 
-    pub(crate) fn pace(&self) -> ThrottleLimits {
-        *self.pace.lock()
+    pub(crate) fn limits(&self) -> ThrottleLimits {
+        *self.limits.lock()
     }
 
     /// Returns the CPU utilization of statements. See `BuildCost::load`.
@@ -86,7 +86,7 @@ impl BuildThrottler {
 
     /// Returns the number of CPUs to which build threads are restricted, or 0 for no restriction. See
     /// `BuildCost::processors`.
-    pub(crate) fn processors(&self) -> u32 {
+    pub(crate) fn allowed_cpus(&self) -> u32 {
         match background::leaves_one_cpu_free(self.demand.lock().per_second) {
             true => cpu::count() as u32 - 1,
             false => 0,
@@ -95,45 +95,49 @@ impl BuildThrottler {
 
     /// Returns the fraction of time for which build threads may run. See `BuildCost::share`.
     pub(crate) fn share(&self) -> f64 {
-        let pace = *self.pace.lock();
-        let borne = match (pace.target_p99, self.catalog.node_info().pace.share) {
+        let limits = *self.limits.lock();
+        let tolerated_share = match (limits.target_p99, self.catalog.node_info().pace.share) {
             (None, _) | (_, 0) => FULL_SHARE,
-            (_, shown) => shown,
+            (_, published) => published,
         };
-        f64::from((pace.max_percent * FULL_SHARE / 100).clamp(1, borne)) / f64::from(FULL_SHARE)
+        f64::from((limits.max_percent * FULL_SHARE / 100).clamp(1, tolerated_share)) / f64::from(FULL_SHARE)
     }
 
     /// Runs the throttling control loop until `stop` fires. Statement latency is measured even without a
     /// target, because a build's history shows the latency during the build.
     pub(crate) async fn run(&self, stop: CancellationToken) {
-        let (mut meter, mut governor, mut busy) = (
+        let (mut meter, mut controller, mut busy) = (
             LatencyMeter::default(),
             ThrottleController::default(),
             CpuUsage::start(),
         );
-        let (mut own, mut has_worked, mut affects_latency, mut held_to) =
+        let (mut own, mut has_worked, mut affects_latency, mut applied_share) =
             (StatementLoad::Idle, false, false, FULL_SHARE);
         let mut round_start = Instant::now();
         loop {
-            let round = self.pace.lock().target_p99.map_or(ROUND, |_| HOLDING_ROUND);
+            let round = self
+                .limits
+                .lock()
+                .target_p99
+                .map_or(MEASUREMENT_INTERVAL, |_| THROTTLING_INTERVAL);
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
                 () = tokio::time::sleep(round) => {}
             }
-            let (pace, has_just_worked) = (*self.pace.lock(), background::has_worked());
+            let (pace, has_just_worked) = (*self.limits.lock(), background::has_worked());
             has_worked |= has_just_worked;
-            let (statements, judged) = meter.round(round);
+            let (statements, measured) = meter.round(round);
             let busy_share = busy.utilization();
             let elapsed = std::mem::replace(&mut round_start, Instant::now()).elapsed();
-            self.note_health(busy_share, statements as f64 / elapsed.max(round).as_secs_f64());
+            self.publish_health(busy_share, statements as f64 / elapsed.max(round).as_secs_f64());
             let without_builds = busy_share.filter(|_| !has_just_worked);
-            self.demand.lock().note(round, statements, without_builds);
-            if let Some(load) = judged {
+            self.demand.lock().record(round, statements, without_builds);
+            if let Some(load) = measured {
                 own = load;
                 match pace.target_p99 {
                     Some(target) => {
-                        let others = self.of_others().await;
+                        let others = self.other_nodes_throttling().await;
                         let work = BackgroundActivity {
                             is_local: has_worked,
                             affects_latency_elsewhere: others
@@ -141,41 +145,41 @@ impl BuildThrottler {
                                 .flatten()
                                 .any(|pace| pace.affects_latency),
                         };
-                        governor.update(worst(own, others.as_deref()), target, work);
+                        controller.update(worst_load(own, others.as_deref()), target, work);
                     }
-                    None => governor = ThrottleController::default(),
+                    None => controller = ThrottleController::default(),
                 }
-                affects_latency = has_worked && governor.affects_latency() && pace.target_p99.is_some();
+                affects_latency = has_worked && controller.affects_latency() && pace.target_p99.is_some();
                 has_worked = false;
             }
-            let borne = pace.target_p99.map_or(FULL_SHARE, |_| governor.share());
-            let share = borne.min(pace.max_percent * FULL_SHARE / 100);
-            if std::mem::replace(&mut held_to, share) != share {
+            let tolerated_share = pace.target_p99.map_or(FULL_SHARE, |_| controller.share());
+            let share = tolerated_share.min(pace.max_percent * FULL_SHARE / 100);
+            if std::mem::replace(&mut applied_share, share) != share {
                 background::throttle_to(share);
             }
             let micros = |time: Duration| time.as_micros() as u64;
-            let shown = NodeThrottling {
+            let published = NodeThrottling {
                 p99_micros: match own {
                     StatementLoad::P99(p99) => micros(p99),
                     _ => 0,
                 },
                 share,
                 affects_latency,
-                baseline_p99_micros: governor.baseline_p99().map_or(0, micros),
+                baseline_p99_micros: controller.baseline_p99().map_or(0, micros),
             };
-            self.show(shown, pace.target_p99);
+            self.publish(published, pace.target_p99);
         }
     }
 
     /// Returns each other node's statement latency and the fraction of time for which its builds may run, or
     /// `None` if reading them times out.
-    async fn of_others(&self) -> Option<Vec<NodeThrottling>> {
+    async fn other_nodes_throttling(&self) -> Option<Vec<NodeThrottling>> {
         let catalog = &self.catalog;
         // No other node runs statements on a store that this node uses exclusively.
         if catalog.is_alone() {
             return Some(Vec::new());
         }
-        let nodes = tokio::time::timeout(PATIENCE, catalog.live_nodes())
+        let nodes = tokio::time::timeout(NODE_READ_TIMEOUT, catalog.live_nodes())
             .await
             .ok()?
             .ok()?;
@@ -186,23 +190,25 @@ impl BuildThrottler {
     /// Returns the highest p99 statement latency of the nodes that can be read in time, or `None` if they are
     /// idle.
     pub(crate) async fn highest_p99_micros(&self) -> Option<u64> {
-        let mut paces = self.of_others().await.unwrap_or_default();
-        paces.push(self.catalog.node_info().pace);
-        let highest = paces.iter().map(|pace| pace.p99_micros).max();
+        let mut nodes = self.other_nodes_throttling().await.unwrap_or_default();
+        nodes.push(self.catalog.node_info().pace);
+        let highest = nodes.iter().map(|pace| pace.p99_micros).max();
         highest.filter(|micros| *micros > 0)
     }
 
-    fn show(&self, pace: NodeThrottling, target: Option<Duration>) {
-        let shown = self.catalog.node_info().pace;
-        let is_over =
-            |pace: NodeThrottling| target.is_some_and(|of| u128::from(pace.p99_micros) > of.as_micros());
-        let has_changed = shown.share > 0 && pace.share.abs_diff(shown.share) > NEWS;
-        let is_news =
-            has_changed || is_over(pace) != is_over(shown) || pace.affects_latency != shown.affects_latency;
-        self.catalog.publish_throttling(pace, is_news);
+    fn publish(&self, pace: NodeThrottling, target: Option<Duration>) {
+        let published = self.catalog.node_info().pace;
+        let is_over = |pace: NodeThrottling| {
+            target.is_some_and(|limit| u128::from(pace.p99_micros) > limit.as_micros())
+        };
+        let has_changed = published.share > 0 && pace.share.abs_diff(published.share) > PUBLISH_THRESHOLD;
+        let is_significant = has_changed
+            || is_over(pace) != is_over(published)
+            || pace.affects_latency != published.affects_latency;
+        self.catalog.publish_throttling(pace, is_significant);
     }
 
-    fn note_health(&self, busy: Option<f64>, statements_per_second: f64) {
+    fn publish_health(&self, busy: Option<f64>, statements_per_second: f64) {
         let budget = self.memory.status();
         self.catalog.show_health(NodeHealth {
             busy_percent: busy.map(|share| (share * 100.0).round() as u8),
@@ -218,7 +224,7 @@ impl BuildThrottler {
 
     /// Returns each node's statement latency and the fraction of time for which its builds may run. This
     /// node's values are current, and the other nodes' values date from their last lease renewal.
-    pub(crate) async fn paces(&self) -> Result<Vec<NodeThrottling>> {
+    pub(crate) async fn all_nodes_throttling(&self) -> Result<Vec<NodeThrottling>> {
         let mut nodes = self.catalog.live_nodes().await?;
         nodes.retain(|node| node.id != self.catalog.node_id());
         nodes.push(self.catalog.node_info());
@@ -228,29 +234,29 @@ impl BuildThrottler {
     /// Returns a human-readable explanation of how much builds are throttled and why, or `None` if they are
     /// not throttled.
     pub(crate) async fn reason(&self) -> Option<String> {
-        let pace = *self.pace.lock();
-        let by_hand = || {
+        let pace = *self.limits.lock();
+        let manual_limit = || {
             format!(
                 "throttled to {} % by ilmenite_ddl_max_time_percent",
                 pace.max_percent
             )
         };
-        let by_hand = (pace.max_percent < 100).then(by_hand);
+        let manual_limit = (pace.max_percent < 100).then(manual_limit);
         let Some(target) = pace.target_p99 else {
-            return by_hand;
+            return manual_limit;
         };
-        let paces = self.paces().await.ok()?;
-        let shares = paces.iter().map(|pace| pace.share).filter(|share| *share > 0);
-        let (share, p99_micros) = shares.min().zip(paces.iter().map(|pace| pace.p99_micros).max())?;
+        let nodes = self.all_nodes_throttling().await.ok()?;
+        let shares = nodes.iter().map(|pace| pace.share).filter(|share| *share > 0);
+        let (share, p99_micros) = shares.min().zip(nodes.iter().map(|pace| pace.p99_micros).max())?;
         if share >= pace.max_percent * FULL_SHARE / 100 {
-            return by_hand;
+            return manual_limit;
         }
-        let anyway = match paces.iter().map(|pace| pace.baseline_p99_micros).max()? {
+        let baseline = match nodes.iter().map(|pace| pace.baseline_p99_micros).max()? {
             0 => String::new(),
             micros => format!(" ({:.2} ms without builds)", micros as f64 / 1000.0),
         };
         Some(format!(
-            "throttled to {} %: p99 statement latency is {:.2} ms{anyway}, target {} ms",
+            "throttled to {} %: p99 statement latency is {:.2} ms{baseline}, target {} ms",
             share * 100 / FULL_SHARE,
             p99_micros as f64 / 1000.0,
             target.as_micros() as f64 / 1000.0
@@ -273,9 +279,9 @@ impl LatencyMeter {
         self.latencies.gather();
         self.gathered_for += round;
         let statements = self.latencies.statements();
-        let load = (statements >= MIN_STATEMENTS || self.gathered_for >= MAX_WHILE).then(|| {
+        let load = (statements >= MIN_STATEMENTS || self.gathered_for >= MAX_MEASUREMENT_PERIOD).then(|| {
             let p99 = std::mem::take(self).latencies.p99();
-            match statements < FEW_STATEMENTS {
+            match statements < IDLE_STATEMENTS {
                 true => StatementLoad::Idle,
                 false => StatementLoad::P99(p99),
             }
@@ -301,16 +307,16 @@ struct CpuDemandEstimator {
 impl CpuDemandEstimator {
     /// Records a measurement round in which `statements` statements finished. `busy` is the total CPU
     /// utilization, or `None` if it is unknown or includes background work.
-    fn note(&mut self, round: Duration, statements: u64, busy: Option<f64>) {
+    fn record(&mut self, round: Duration, statements: u64, busy: Option<f64>) {
         self.busy = busy;
-        if statements <= FEW_STATEMENTS {
+        if statements <= IDLE_STATEMENTS {
             self.per_second = 0.0;
             return;
         }
         self.per_second = statements as f64 / round.as_secs_f64();
         if let Some(busy) = busy {
             self.costs.push_front((self.per_second, busy / self.per_second));
-            self.costs.truncate(COSTED_ROUNDS);
+            self.costs.truncate(COST_SAMPLE_ROUNDS);
         }
     }
 
@@ -318,11 +324,11 @@ impl CpuDemandEstimator {
     /// per statement, because unrelated work can only inflate them. The result is capped at the last round's
     /// total utilization.
     fn load(&self) -> f64 {
-        let telling = self
+        let significant = self
             .costs
             .iter()
-            .filter(|round| round.0 * TOO_FEW >= self.per_second);
-        let mut costs: Vec<f64> = telling.map(|round| round.1).collect();
+            .filter(|round| round.0 * MAX_RATE_RATIO >= self.per_second);
+        let mut costs: Vec<f64> = significant.map(|round| round.1).collect();
         costs.sort_by(f64::total_cmp);
         let cost = costs.get(costs.len() / 4);
         cost.map_or(0.0, |cost| (cost * self.per_second).min(self.busy.unwrap_or(1.0)))
@@ -331,7 +337,7 @@ impl CpuDemandEstimator {
 
 /// Returns the worst statement latency of all nodes, because a build on this node can delay other nodes'
 /// statements through the shared store.
-fn worst(own: StatementLoad, others: Option<&[NodeThrottling]>) -> StatementLoad {
+fn worst_load(own: StatementLoad, others: Option<&[NodeThrottling]>) -> StatementLoad {
     let Some(others) = others else {
         return StatementLoad::Unknown;
     };
@@ -349,7 +355,7 @@ fn worst(own: StatementLoad, others: Option<&[NodeThrottling]>) -> StatementLoad
 fn statement_load_excludes_unrelated_cpu_use() {
     let mut demand = CpuDemandEstimator::default();
     let mut percent = |statements, busy| {
-        demand.note(ROUND, statements, busy);
+        demand.record(MEASUREMENT_INTERVAL, statements, busy);
         (demand.load() * 100.0).round() as u32
     };
     assert_eq!(percent(1000, None), 0, "nothing is made up");
@@ -361,7 +367,7 @@ fn statement_load_excludes_unrelated_cpu_use() {
     let of_dearer_ones: Vec<u32> = (0..4).map(|_| percent(1000, Some(0.8))).collect();
     assert_eq!(of_dearer_ones, [50, 80, 80, 80]);
     assert_eq!(percent(1000, Some(0.4)), 40, "cheaper ones have come");
-    for _ in 0..COSTED_ROUNDS {
+    for _ in 0..COST_SAMPLE_ROUNDS {
         percent(10, Some(0.1));
     }
     percent(1000, Some(0.5));

@@ -38,7 +38,7 @@ pub(crate) struct CheckedSchema {
 }
 
 impl CheckedSchema {
-    fn of(view: &SchemaView, statement: &DdlStatement) -> Self {
+    fn new(view: &SchemaView, statement: &DdlStatement) -> Self {
         let find = |object: &InvolvedObject| view.table(&object.schema, object.table.as_ref()?);
         let named = Vec::from_iter(statement.involved_objects().iter().map(find));
         let relatives = named
@@ -144,7 +144,7 @@ pub(crate) fn discarded_by_undo(view: &SchemaView, statement: &DdlStatement) -> 
 impl Ddl {
     /// Returns the statement that undoes job `id`, and marks `settings` as those of its undo. The caller submits
     /// both like any other schema change.
-    pub async fn undoing(&self, id: JobId, settings: &mut JobSettings) -> Result<DdlStatement> {
+    pub async fn prepare_undo(&self, id: JobId, settings: &mut JobSettings) -> Result<DdlStatement> {
         let worker = &self.worker;
         if worker.rows.job(id).await?.is_some() {
             let reason = "the job has not finished; use ADMIN CANCEL DDL JOBS to cancel it".into();
@@ -167,7 +167,7 @@ impl Ddl {
         let (view, target) = (self.worker.catalog.view(), UndoTarget::new(job.id));
         let statement = job.plan_undo(&view, &target, now)?.statement;
         let origin = self.origin_of(&statement)?;
-        let schema = CheckedSchema::of(&view, &statement);
+        let schema = CheckedSchema::new(&view, &statement);
         if let Some((checked, result)) = self.undo_checks.lock().get(&job.id)
             && *checked == schema
         {

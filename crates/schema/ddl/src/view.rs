@@ -193,7 +193,7 @@ impl Ddl {
             if view.locks().next().is_some() {
                 for stored in self.worker.rows.jobs().await? {
                     let job_id = stored.value.id;
-                    let lockers = stored.value.lockers(&view).into_iter();
+                    let lockers = stored.value.lock_blockers(&view).into_iter();
                     rows.extend(lockers.map(|blocker| BlockerRow { job_id, blocker }));
                 }
             }
@@ -267,9 +267,9 @@ impl Ddl {
         if tasks.is_empty() {
             return Ok(None);
         }
-        let kept = self.samples_of(job.id).await?.unwrap_or_default();
-        let earlier: Vec<(u64, f64)> = kept.samples.iter().map(|s| (s.end_ms, s.percent)).collect();
-        Ok(JobProgress::of(job, tasks, &earlier, kept.changed, now))
+        let stored = self.samples_of(job.id).await?.unwrap_or_default();
+        let earlier: Vec<(u64, f64)> = stored.samples.iter().map(|s| (s.end_ms, s.percent)).collect();
+        Ok(JobProgress::from_tasks(job, tasks, &earlier, stored.changed, now))
     }
 
     async fn push_rows(
@@ -294,14 +294,14 @@ impl Ddl {
         let mut comments = comments(job, progress.as_ref(), retry.as_ref(), blockers, &blocked_by, now);
         let missing_node = tasks.iter().find_map(TaskStatus::missing_node);
         comments.extend(missing_node.clone());
-        let way_back = self.undo_comment(job, now).await?;
-        let available_action = available_action(job, way_back.as_deref());
-        comments.extend(way_back);
+        let undo_comment = self.undo_comment(job, now).await?;
+        let available_action = available_action(job, undo_comment.as_deref());
+        comments.extend(undo_comment);
         comments.extend(read_only_comment(job, &self.worker.catalog.view()));
         let bottleneck = match (&progress, job.state) {
             (Some(_), JobState::Running) => {
-                let of_tasks = tasks.iter().find_map(|task| task.bottleneck);
-                match self.worker.pacer.reason().await {
+                let task_bottleneck = tasks.iter().find_map(|task| task.bottleneck);
+                match self.worker.throttler.reason().await {
                     // If the build is throttled, throttling is reported as its bottleneck. Any bottleneck
                     // that the tasks measured may be only an effect of the throttling.
                     Some(reason) => {
@@ -309,8 +309,8 @@ impl Ddl {
                         Some("pacing")
                     }
                     None => {
-                        comments.extend(of_tasks.map(|by| format!("bottleneck: {}", by.as_str())));
-                        of_tasks.map(Bottleneck::as_str)
+                        comments.extend(task_bottleneck.map(|by| format!("bottleneck: {}", by.as_str())));
+                        task_bottleneck.map(Bottleneck::as_str)
                     }
                 }
             }
@@ -350,9 +350,9 @@ impl Ddl {
             pauses: pauses(job),
             missing_node,
         };
-        let rows_of_children = subjob_rows(job, &parent);
+        let child_rows = subjob_rows(job, &parent);
         rows.push(parent);
-        rows.extend(rows_of_children);
+        rows.extend(child_rows);
         Ok(())
     }
 
@@ -387,13 +387,17 @@ impl Ddl {
         let Some(table) = view.table_by_id(job.table_id) else {
             return Ok(Some(text));
         };
-        for kept in table.retained_indexes.iter().filter(|kept| kept.job == job.id) {
+        for retained in table
+            .retained_indexes
+            .iter()
+            .filter(|retained| retained.job == job.id)
+        {
             let mut bytes = 0;
-            for id in table.ids_of_index(&kept.index) {
-                let (start, end) = index_range(id, kept.index.id);
+            for id in table.ids_of_index(&retained.index) {
+                let (start, end) = index_range(id, retained.index.id);
                 bytes += self.worker.bytes_in(vec![KeyRange::new(start, end)]).await?;
             }
-            let name = &kept.index.name;
+            let name = &retained.index.name;
             text += &format!(
                 ", index {name} is maintained until then and uses about {} KiB",
                 bytes.div_ceil(1024)
@@ -413,7 +417,9 @@ impl Ddl {
         for &id in job.retained_tables.iter().take(MAX_RETAINED_TABLES_READ) {
             // The table may have been recovered and then dropped again by another job.
             let dropped = self.worker.rows.dropped_table(id).await?;
-            if let Some(dropped) = dropped.filter(|kept| kept.job == job.id && kept.until_ms > now.millis()) {
+            if let Some(dropped) =
+                dropped.filter(|retained| retained.job == job.id && retained.until_ms > now.millis())
+            {
                 tables += 1;
                 until_ms = dropped.until_ms;
                 for range in whole_tables(dropped.table.ids_in_keys()) {
@@ -421,7 +427,7 @@ impl Ddl {
                 }
             }
         }
-        let kept = match (tables, job.retained_tables.len()) {
+        let retained = match (tables, job.retained_tables.len()) {
             (0, _) => return Ok(None),
             (_, all) if all > MAX_RETAINED_TABLES_READ => {
                 format!("up to {all} tables are retained until then, of which {tables} use")
@@ -431,7 +437,7 @@ impl Ddl {
         };
         let (left, kib) = (time_left(until_ms - now.millis()), bytes.div_ceil(1024));
         Ok(Some(format!(
-            "can be recovered for {left}, {kept} about {kib} KiB"
+            "can be recovered for {left}, {retained} about {kib} KiB"
         )))
     }
 }
@@ -450,11 +456,11 @@ fn subjob_rows(job: &Job, parent: &JobRow) -> Vec<JobRow> {
     } else {
         &[]
     };
-    let of_statement = children.iter().filter(|subjob| subjob.shadow_of.is_none());
-    let rows = of_statement.map(|subjob| JobRow {
+    let clauses = children.iter().filter(|subjob| subjob.shadow_of.is_none());
+    let rows = clauses.map(|subjob| JobRow {
         job_type: format!(
             "{} /* subjob */",
-            job_type(job, JobType::of_action(&subjob.action))
+            job_type(job, JobType::from_alter_action(&subjob.action))
         ),
         row_count: if subjob.added_index().is_some() {
             parent.row_count
@@ -488,8 +494,8 @@ fn undone_by(job: &Job) -> Option<JobId> {
 }
 
 fn available_action(job: &Job, undo_comment: Option<&str>) -> Option<&'static str> {
-    let has_way_back = undo_comment.is_some_and(|text| text.starts_with("can be "));
-    match (has_way_back, job.retained_tables.is_empty()) {
+    let is_reversible = undo_comment.is_some_and(|text| text.starts_with("can be "));
+    match (is_reversible, job.retained_tables.is_empty()) {
         (true, true) => Some("undo"),
         (true, false) => Some("recover"),
         (false, _) => job.is_postponed().then_some("complete"),

@@ -60,15 +60,15 @@ impl BuildWindow {
     }
 
     /// Formats a time in the window's time zone, as in `2026-12-24 01:00:00 (Europe/Berlin)`.
-    pub fn local(&self, at_ms: u64) -> String {
-        match self.clock(at_ms) {
+    pub fn format_local(&self, at_ms: u64) -> String {
+        match self.local_time(at_ms) {
             Some(time) => format!("{time} ({})", self.zone),
             None => format!("{at_ms} ms since 1970"),
         }
     }
 
     fn is_open(&self, at_ms: u64) -> bool {
-        let Some(clock) = self.clock(at_ms) else {
+        let Some(clock) = self.local_time(at_ms) else {
             return true;
         };
         let second =
@@ -86,7 +86,7 @@ impl BuildWindow {
     /// Returns the opening time on the local day that contains `day_ms`, or `None` if the window does not
     /// open on that day.
     fn opening(&self, day_ms: u64) -> Option<u64> {
-        let day = self.clock(day_ms)?;
+        let day = self.local_time(day_ms)?;
         if !self.days[weekday(&day)] {
             return None;
         }
@@ -106,7 +106,7 @@ impl BuildWindow {
     }
 
     /// Converts Unix milliseconds to local time in the window's time zone.
-    fn clock(&self, at_ms: u64) -> Option<Time> {
+    fn local_time(&self, at_ms: u64) -> Option<Time> {
         let micros = i64::try_from(at_ms).ok()?.checked_mul(1000)?;
         Time::from_unix_micros(micros, &time_zone(&self.zone)?, TimeKind::DateTime, 0).ok()
     }
@@ -192,7 +192,7 @@ mod tests {
         let elsewhere = BuildWindow::parse("01:00-05:00 +09:00", "Europe/Berlin").unwrap();
         let now = at("2026-12-24 18:00", "+00:00");
         assert_eq!(elsewhere.opens_at(now), now);
-        assert_eq!(elsewhere.local(now), "2026-12-25 03:00:00 (+09:00)");
+        assert_eq!(elsewhere.format_local(now), "2026-12-25 03:00:00 (+09:00)");
     }
 
     #[test]

@@ -73,7 +73,7 @@ pub(crate) struct Worker {
     pub tasks: Arc<Tasks>,
     pub backfill: Arc<ilmenite_backfill::Backfill>,
     pub preflight: Arc<ilmenite_backfill::preflight::PreflightRequests>,
-    pub pacer: Arc<crate::throttle::BuildThrottler>,
+    pub throttler: Arc<crate::throttle::BuildThrottler>,
     pub rows: JobStore,
     pub retry: RetryPolicy,
     pub poll: Duration,
@@ -154,7 +154,7 @@ impl Worker {
             store: &self.store,
             catalog: &self.catalog,
             backfill: &self.backfill,
-            pacer: &self.pacer,
+            throttler: &self.throttler,
             rows: &self.rows,
         }
     }
@@ -217,21 +217,21 @@ impl Worker {
                 self.notify();
                 continue;
             }
-            if job.is_postponed() || (job.state == JobState::Paused && !self.pause_is_over(job, now)) {
+            if job.is_postponed() || (job.state == JobState::Paused && !self.pause_has_expired(job, now)) {
                 continue;
             }
             // Cancelling or pausing a job that has not started changes only the job's own record, so the
             // request is carried out without waiting for earlier jobs.
-            let untouched =
+            let is_unstarted =
                 job.stage == JobStage::Begin && matches!(job.state, JobState::Cancelling | JobState::Pausing);
-            if !untouched {
+            if !is_unstarted {
                 let view = self.catalog.view();
                 let waits_for = |other: &Job| {
                     // Also wait for any conflicting job that this node is running, because that job may have
                     // just started and its stored state may still say that it is queued.
                     (running.contains(&other.id) && job.conflicts_with(other)) || job.waits_for(other, &view)
                 };
-                if !job.lockers(&view).is_empty()
+                if !job.lock_blockers(&view).is_empty()
                     || job.read_only_blocker(&view).is_some()
                     || jobs.iter().any(|other| waits_for(&other.value))
                 {
@@ -242,7 +242,7 @@ impl Worker {
                 }
                 // Jobs that unlock tables, pause, cancel or roll back are exempt from the concurrency limit,
                 // because they release resources that other jobs wait for.
-                let leaves = job.statement.unlocks()
+                let bypasses_pool_limit = job.statement.unlocks()
                     || matches!(
                         job.state,
                         JobState::Cancelling | JobState::Pausing | JobState::RollingBack
@@ -255,12 +255,12 @@ impl Worker {
                 let in_pool = |s: &&StoredMetadataRow<Job>| {
                     running.contains(&s.value.id) && s.value.is_reorg() == same_pool
                 };
-                if !leaves && jobs.iter().filter(in_pool).count() >= max {
+                if !bypasses_pool_limit && jobs.iter().filter(in_pool).count() >= max {
                     continue;
                 }
             }
             running.insert(job.id);
-            self.start(job.id, term.clone(), untouched);
+            self.start(job.id, term.clone(), is_unstarted);
         }
         Ok(())
     }
@@ -289,7 +289,7 @@ impl Worker {
     /// Returns whether a build has been paused so long that its snapshot must be released. A build that waits
     /// for its time window keeps the snapshot, because it would otherwise restart in every window and never
     /// finish.
-    fn pause_is_over(&self, job: &Job, now: Timestamp) -> bool {
+    fn pause_has_expired(&self, job: &Job, now: Timestamp) -> bool {
         let is_long = job.paused_ts.0 != 0 && job.paused_ts.plus(self.pause_hold) < now;
         match job.snapshot {
             // The snapshot is already released. An import may still have invisible rows ingested at that
@@ -299,9 +299,9 @@ impl Worker {
         }
     }
 
-    /// Spawns the driver of a job. `untouched` means that the job bypasses the queue order, only to be paused
-    /// or cancelled before its first step.
-    fn start(self: &Arc<Self>, id: JobId, term: OwnerTerm, untouched: bool) {
+    /// Spawns the driver of a job. `is_unstarted` means that the job bypasses the queue order, only to be
+    /// paused or cancelled before its first step.
+    fn start(self: &Arc<Self>, id: JobId, term: OwnerTerm, is_unstarted: bool) {
         let live = Arc::new(RunningJob::default());
         self.live.lock().insert(id, live.clone());
         let worker = self.clone();
@@ -310,12 +310,12 @@ impl Worker {
             // The driver runs in a separate task, so that a panic affects only this job's step.
             let driven = {
                 let term = term.clone();
-                tokio::spawn(async move { driver.drive(id, term, &live, untouched).await }).await
+                tokio::spawn(async move { driver.drive(id, term, &live, is_unstarted).await }).await
             };
             if let Err(error) = driven
                 && error.is_panic()
             {
-                worker.panicked(id, &term, error.into_panic()).await;
+                worker.handle_panic(id, &term, error.into_panic()).await;
             }
             worker.live.lock().remove(&id);
             worker.reap_soon(id);

@@ -102,7 +102,7 @@ pub(crate) async fn look(
     };
     ctx.statement.check()?;
     let mut preview = foresee(ctx, request, &first).await?;
-    preview.refusals.extend(wrong.map(ilmenite_alter::DdlError::from));
+    preview.errors.extend(wrong.map(ilmenite_alter::DdlError::from));
     Ok(preview)
 }
 
@@ -266,7 +266,7 @@ async fn precheck(ctx: &SessionContext, request: &JobRequest) -> Result<()> {
     if job.load_into.is_some() {
         return Ok(());
     }
-    let refusals = foresee(ctx, request, &first).await?.refusals;
+    let refusals = foresee(ctx, request, &first).await?.errors;
     match refusals.into_iter().next() {
         Some(refusal) => Err(refusal.into()),
         None => Ok(()),

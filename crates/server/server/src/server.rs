@@ -146,7 +146,7 @@ pub(crate) fn register_transports(engine: &NodeServices) -> Result<(), ServerErr
     let transport = HttpWake::new(engine.secret().to_owned()).map_err(ServerError::Wake)?;
     engine.catalog.set_wake_transport(Arc::new(transport));
     let transport = HttpShuffle::new(engine).map_err(ServerError::Wake)?;
-    engine.ddl.shuffle_by(Arc::new(transport));
+    engine.ddl.set_shuffle_transport(Arc::new(transport));
     Ok(())
 }
 

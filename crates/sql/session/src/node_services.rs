@@ -305,7 +305,7 @@ impl NodeServices {
             let answerer = NodeServices::answerer(Arc::downgrade(self));
             self.catalog.answer_calls(answerer);
         }
-        let sampling = self.ddl.clone().keep_samples();
+        let sampling = self.ddl.clone().run_sampler();
         tokio::spawn(self.stop.clone().run_until_cancelled_owned(sampling));
         let globals = self.globals.clone();
         let pruning = self.ddl.clone().limit_history(move || {
@@ -376,7 +376,7 @@ impl NodeServices {
         let wanted = self.globals.number("ilmenite_ddl_memory_budget");
         self.node.memory.set_limit(wanted.min(most));
         let target_ms = self.globals.fraction("ilmenite_ddl_target_p99_ms");
-        self.ddl.set_pace(ThrottleLimits {
+        self.ddl.set_throttle_limits(ThrottleLimits {
             target_p99: (target_ms > 0.0).then(|| Duration::from_secs_f64(target_ms / 1000.0)),
             max_percent: self.globals.number("ilmenite_ddl_max_time_percent") as u32,
         });

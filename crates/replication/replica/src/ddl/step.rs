@@ -61,7 +61,7 @@ impl Follower<'_> {
                         _ => Err(error),
                     })
             }
-            _ => Ok(!receipt.is_void()),
+            _ => Ok(!receipt.needs_resubmission()),
         }
     }
 

@@ -19,42 +19,42 @@ const KEY: &[u8] = b"i/ddl/rates";
 /// The maximum number of builds in the history.
 const MAX_BUILDS: usize = 48;
 /// The factor by which a build's weight decays with each later build.
-const WEIGHT_BY_AGE: f64 = 0.95;
+const AGE_DECAY: f64 = 0.95;
 /// The cap on a job's recorded overhead outside its build steps. Longer times are caused by blocking
 /// transactions or pauses.
-const MAX_BESIDE_SECONDS: f64 = 0.5;
+const MAX_OVERHEAD_SECONDS: f64 = 0.5;
 /// The minimum overhead recorded for a build, in seconds. Timings have millisecond resolution, so a smaller
 /// value cannot be measured.
-const LEAST_BESIDE_SECONDS: f64 = 0.001;
+const MIN_OVERHEAD_SECONDS: f64 = 0.001;
 /// The fixed overhead assumed within one build step, as a fraction of the time that the job spent outside its
 /// steps. That time is a good proxy because both consist of waits for the same disk and store.
-/// `WRITING_WAITS` is the fraction for the step that creates the index's files.
-const STEP_WAITS: f64 = 0.1;
-const WRITING_WAITS: f64 = 0.9;
+/// `INGEST_OVERHEAD_SHARE` is the fraction for the step that creates the index's files.
+const STEP_OVERHEAD_SHARE: f64 = 0.1;
+const INGEST_OVERHEAD_SHARE: f64 = 0.9;
 /// The minimum fraction of a step's duration that counts as work, however large the overhead was.
-const LEAST_WORKED_SHARE: f64 = 0.25;
+const MIN_WORK_SHARE: f64 = 0.25;
 /// The shortest work time, in seconds, that can be distinguished from a build's fixed overhead.
-const TELLING_SECONDS: f64 = 0.05;
+const MIN_SIGNIFICANT_SECONDS: f64 = 0.05;
 /// If a past build has no usable timing for a step, the speed of that build as a whole is used instead, with
 /// this weight.
-const WEIGHT_OF_ALL: f64 = 0.1;
+const WHOLE_BUILD_WEIGHT: f64 = 0.1;
 /// The fraction of observations trimmed from each end before averaging. It removes outliers, such as builds
 /// that met a compaction or a long transaction.
-const LEFT_OUT: f64 = 0.25;
+const TRIMMED_SHARE: f64 = 0.25;
 /// The weight of a difference in entry length, relative to a difference in build size, in the similarity of
 /// two builds. Both are log ratios. The weight is low because the cost model already accounts for entry
 /// length.
-const OTHER_LENGTH: f64 = 0.5;
+const ENTRY_LENGTH_WEIGHT: f64 = 0.5;
 /// The weight of CPU load in the similarity of two builds. A load difference of this amount counts as much as
 /// a factor of e (about 2.7) in size.
 const LOAD_STEP: f64 = 0.1;
 /// The weight of the sort strategy in the similarity of two builds. Different strategies count as much as a
 /// difference of this amount in the natural logarithm of the builds' sizes.
-const OTHER_WAY: f64 = 2.0;
+const STRATEGY_DISTANCE: f64 = 2.0;
 /// The size ratio above which a past build counts as much larger than the build being estimated. The overhead
 /// of such builds includes waiting for their own writes and is too high for a small build, so only the
 /// smallest overhead among them is used.
-const MUCH_LARGER: f64 = 4.0;
+const MUCH_LARGER_RATIO: f64 = 4.0;
 
 pub(crate) type StepSeconds = [f64; BUILD_STEPS.len()];
 
@@ -88,10 +88,10 @@ struct WeightedValue {
 }
 
 /// Returns the weighted, trimmed geometric mean, or `None` if the total weight is 0.
-fn middle(mut samples: Vec<WeightedValue>) -> Option<f64> {
+fn trimmed_geometric_mean(mut samples: Vec<WeightedValue>) -> Option<f64> {
     samples.sort_by(|a, b| a.value.total_cmp(&b.value));
     let all: f64 = samples.iter().map(|sample| sample.weight).sum();
-    let (from, to) = (all * LEFT_OUT, all * (1.0 - LEFT_OUT));
+    let (from, to) = (all * TRIMMED_SHARE, all * (1.0 - TRIMMED_SHARE));
     let (mut before, mut logs) = (0.0_f64, 0.0_f64);
     for WeightedValue { value, weight } in samples {
         let within = (before + weight).min(to) - before.max(from);
@@ -102,19 +102,19 @@ fn middle(mut samples: Vec<WeightedValue>) -> Option<f64> {
 }
 
 /// Returns the ratio of measured to modelled work time. Very short timings are mostly noise. If the modelled
-/// time is below `TELLING_SECONDS`, the difference is added to both times, which moves the ratio toward 1,
-/// and the result gets a lower weight.
-fn rate(worked_seconds: f64, supposed_seconds: f64) -> WeightedValue {
-    let lacking = (TELLING_SECONDS - supposed_seconds).max(0.0);
+/// time is below `MIN_SIGNIFICANT_SECONDS`, the difference is added to both times, which moves the ratio
+/// toward 1, and the result gets a lower weight.
+fn rate(worked_seconds: f64, modelled_seconds: f64) -> WeightedValue {
+    let padding = (MIN_SIGNIFICANT_SECONDS - modelled_seconds).max(0.0);
     WeightedValue {
-        value: (worked_seconds + lacking) / (supposed_seconds + lacking),
-        weight: supposed_seconds / (supposed_seconds + lacking),
+        value: (worked_seconds + padding) / (modelled_seconds + padding),
+        weight: modelled_seconds / (modelled_seconds + padding),
     }
 }
 
 /// Returns the factor by which statement load increases a build's overhead, through waits for the statements'
 /// commits and transactions.
-fn waits_stretch(cost: &BuildCost) -> f64 {
+fn overhead_factor(cost: &BuildCost) -> f64 {
     1.0 + cost.load
 }
 
@@ -137,8 +137,8 @@ impl BuildHistory {
     }
 
     /// Adds the job's build to the history if it ran without interruption.
-    pub(crate) async fn learn(store: &StoreRef, options: CommitOptions, job: &Job) -> Result<()> {
-        let Some(build) = BuildRecord::of(job) else {
+    pub(crate) async fn record(store: &StoreRef, options: CommitOptions, job: &Job) -> Result<()> {
+        let Some(build) = BuildRecord::from_job(job) else {
             return Ok(());
         };
         run_txn(store, options, |txn| {
@@ -164,13 +164,17 @@ impl BuildHistory {
     }
 
     /// Returns the number of recorded builds that are comparable to the given build.
-    pub(crate) fn known(&self, through_storage: bool, cost: &BuildCost) -> usize {
-        self.of_kind(through_storage, has_runs(cost)).count()
+    pub(crate) fn comparable_count(&self, through_storage: bool, cost: &BuildCost) -> usize {
+        self.comparable_builds(through_storage, has_runs(cost)).count()
     }
 
     /// Returns the past builds that sorted in the same place (object storage or local disk) as the build
     /// being estimated, newest first. The place is ignored if neither build writes sorted runs.
-    fn of_kind(&self, through_storage: bool, with_runs: bool) -> impl Iterator<Item = &BuildRecord> + Clone {
+    fn comparable_builds(
+        &self,
+        through_storage: bool,
+        with_runs: bool,
+    ) -> impl Iterator<Item = &BuildRecord> + Clone {
         let builds = self.builds.iter().rev();
         let builds = builds.filter(|build| work_seconds(&build.reckoned) > 0.0);
         builds.filter(move |build| {
@@ -181,77 +185,81 @@ impl BuildHistory {
     /// Predicts the work time of each step and the total overhead, in seconds. Returns `None` if no
     /// comparable build has been recorded.
     pub(crate) fn predict(&self, through_storage: bool, cost: &BuildCost) -> Option<(StepSeconds, f64)> {
-        let builds = self.of_kind(through_storage, has_runs(cost));
+        let builds = self.comparable_builds(through_storage, has_runs(cost));
         if work_seconds(cost) <= 0.0 {
-            let beside = builds.map(|build| build.beside_seconds);
-            return Some((StepSeconds::default(), beside.min_by(f64::total_cmp)?));
+            let overheads = builds.map(|build| build.beside_seconds);
+            return Some((StepSeconds::default(), overheads.min_by(f64::total_cmp)?));
         }
-        let (mut waits, mut rates) = (Vec::new(), BUILD_STEPS.map(|_| Vec::new()));
-        let is_larger = |build: &BuildRecord| build.times_as_large(cost) > MUCH_LARGER;
+        let (mut overhead, mut rates) = (Vec::new(), BUILD_STEPS.map(|_| Vec::new()));
+        let is_larger = |build: &BuildRecord| build.size_ratio(cost) > MUCH_LARGER_RATIO;
         let larger = builds.clone().filter(|build| is_larger(build));
-        let of_larger = larger
-            .map(BuildRecord::idle_waits_seconds)
+        let min_larger_overhead = larger
+            .map(BuildRecord::fixed_overhead_seconds)
             .fold(f64::MAX, f64::min);
         for (age, build) in builds.enumerate() {
-            let weight = WEIGHT_BY_AGE.powi(age as i32) * build.likeness(cost);
+            let weight = AGE_DECAY.powi(age as i32) * build.similarity(cost);
             let value = match is_larger(build) {
-                true => of_larger,
-                false => build.idle_waits_seconds(),
+                true => min_larger_overhead,
+                false => build.fixed_overhead_seconds(),
             };
-            waits.push(WeightedValue { value, weight });
-            for (of_step, mut sample) in rates.iter_mut().zip(build.rates()) {
+            overhead.push(WeightedValue { value, weight });
+            for (step_rates, mut sample) in rates.iter_mut().zip(build.rates()) {
                 sample.weight *= weight;
-                of_step.push(sample);
+                step_rates.push(sample);
             }
         }
         let mut steps = cost.supposed_seconds;
-        for (seconds, of_step) in steps.iter_mut().zip(rates) {
-            *seconds *= middle(of_step)?;
+        for (seconds, step_rates) in steps.iter_mut().zip(rates) {
+            *seconds *= trimmed_geometric_mean(step_rates)?;
         }
-        Some((steps, middle(waits)? * waits_stretch(cost)))
+        Some((steps, trimmed_geometric_mean(overhead)? * overhead_factor(cost)))
     }
 }
 
 impl BuildRecord {
     /// Extracts the timings of a finished job, or returns `None` if they are useless for predictions.
-    fn of(job: &Job) -> Option<BuildRecord> {
-        let (mut reckoned, taken) = job.estimated.zip(job.actual_cost)?;
-        let seconds: f64 = taken.step_seconds.iter().sum();
+    fn from_job(job: &Job) -> Option<BuildRecord> {
+        let (mut estimated, actual) = job.estimated.zip(job.actual_cost)?;
+        let seconds: f64 = actual.step_seconds.iter().sum();
         // The duration of a build with a write speed limit reflects that limit and not the machine's speed.
         // Such a build is not recorded, even if the limit was removed while it ran.
-        let was_limited = reckoned.write_speed > 0 || job.reorg.max_write_speed > 0;
-        let went_freely = job.state == JobState::Synced && !was_limited;
-        if !went_freely || seconds <= 0.0 || work_seconds(&reckoned) <= 0.0 {
+        let was_limited = estimated.write_speed > 0 || job.reorg.max_write_speed > 0;
+        let was_unthrottled = job.state == JobState::Synced && !was_limited;
+        if !was_unthrottled || seconds <= 0.0 || work_seconds(&estimated) <= 0.0 {
             return None;
         }
         // Scales the modelled times from the estimated row count to the actual one.
-        let grown = taken.rows.max(1) as f64 / reckoned.rows.max(1) as f64;
-        reckoned.supposed_seconds = reckoned.supposed_seconds.map(|supposed| supposed * grown);
+        let grown = actual.rows.max(1) as f64 / estimated.rows.max(1) as f64;
+        estimated.supposed_seconds = estimated.supposed_seconds.map(|modelled| modelled * grown);
         Some(BuildRecord {
             through_storage: job.reorg.use_cloud_storage,
-            work_seconds: work_seconds(&reckoned),
-            step_seconds: taken.step_seconds,
-            beside_seconds: (taken.seconds - seconds).clamp(0.0, MAX_BESIDE_SECONDS),
-            reckoned,
+            work_seconds: work_seconds(&estimated),
+            step_seconds: actual.step_seconds,
+            beside_seconds: (actual.seconds - seconds).clamp(0.0, MAX_OVERHEAD_SECONDS),
+            reckoned: estimated,
         })
     }
 
-    fn times_as_large(&self, cost: &BuildCost) -> f64 {
-        (self.work_seconds + TELLING_SECONDS) / (work_seconds(cost) + TELLING_SECONDS)
+    fn size_ratio(&self, cost: &BuildCost) -> f64 {
+        (self.work_seconds + MIN_SIGNIFICANT_SECONDS) / (work_seconds(cost) + MIN_SIGNIFICANT_SECONDS)
     }
 
     /// Returns the similarity of this build to `cost`, from 0 to 1. It compares size, entry length, CPU load,
     /// throttling and sort strategy.
-    fn likeness(&self, cost: &BuildCost) -> f64 {
-        let entry_bytes = |of: &BuildCost| of.bytes.max(1) as f64 / of.entries.max(1) as f64;
-        let way = |of: &BuildCost| (is_sorted_in_memory(of), of.is_shuffled);
-        let is_other_way = way(&self.reckoned) != way(cost);
+    fn similarity(&self, cost: &BuildCost) -> f64 {
+        let entry_bytes = |build: &BuildCost| build.bytes.max(1) as f64 / build.entries.max(1) as f64;
+        let strategy = |build: &BuildCost| (is_sorted_in_memory(build), build.is_shuffled);
+        let has_other_strategy = strategy(&self.reckoned) != strategy(cost);
         let distances = [
-            self.times_as_large(cost).ln(),
-            (entry_bytes(&self.reckoned) / entry_bytes(cost)).ln() * OTHER_LENGTH,
+            self.size_ratio(cost).ln(),
+            (entry_bytes(&self.reckoned) / entry_bytes(cost)).ln() * ENTRY_LENGTH_WEIGHT,
             (self.reckoned.load - cost.load) / LOAD_STEP,
             (self.reckoned.share / cost.share).ln(),
-            if is_other_way { OTHER_WAY } else { 0.0 },
+            if has_other_strategy {
+                STRATEGY_DISTANCE
+            } else {
+                0.0
+            },
         ];
         let squares: f64 = distances.iter().map(|distance| distance * distance).sum();
         (1.0 + squares).powi(-2)
@@ -261,32 +269,36 @@ impl BuildRecord {
     /// others CPU-bound. The whole build's ratio is used for a step that did not run, and for all steps if
     /// the build ran different steps than predicted.
     fn rates(&self) -> [WeightedValue; BUILD_STEPS.len()] {
-        let (taken, supposed) = (self.step_seconds, self.reckoned.supposed_seconds);
-        let writing = match taken[INGEST_STEP] > 0.0 {
+        let (actual, modelled) = (self.step_seconds, self.reckoned.supposed_seconds);
+        let writing = match actual[INGEST_STEP] > 0.0 {
             true => INGEST_STEP,
             false => READ_STEP,
         };
         let worked: StepSeconds = std::array::from_fn(|at| {
-            let waits = if at == writing { WRITING_WAITS } else { STEP_WAITS };
-            (taken[at] - waits * self.beside_seconds).max(taken[at] * LEAST_WORKED_SHARE)
+            let overhead = if at == writing {
+                INGEST_OVERHEAD_SHARE
+            } else {
+                STEP_OVERHEAD_SHARE
+            };
+            (actual[at] - overhead * self.beside_seconds).max(actual[at] * MIN_WORK_SHARE)
         });
-        let were_there = |steps: StepSeconds| steps.map(|seconds| seconds > 0.0);
-        let was_foreseen = were_there(taken) == were_there(supposed);
-        let mut of_all = rate(worked.iter().sum(), self.work_seconds);
-        of_all.weight *= WEIGHT_OF_ALL;
-        std::array::from_fn(|at| match was_foreseen && supposed[at] > 0.0 {
-            true => rate(worked[at], supposed[at]),
-            false => of_all,
+        let steps_present = |steps: StepSeconds| steps.map(|seconds| seconds > 0.0);
+        let has_predicted_steps = steps_present(actual) == steps_present(modelled);
+        let mut overall = rate(worked.iter().sum(), self.work_seconds);
+        overall.weight *= WHOLE_BUILD_WEIGHT;
+        std::array::from_fn(|at| match has_predicted_steps && modelled[at] > 0.0 {
+            true => rate(worked[at], modelled[at]),
+            false => overall,
         })
     }
 
     /// Returns the build's fixed overhead, which is the part of its duration that does not grow with the
     /// table. The result is normalized to a server without statement load.
-    fn idle_waits_seconds(&self) -> f64 {
+    fn fixed_overhead_seconds(&self) -> f64 {
         let steps = self.rates().into_iter().zip(self.reckoned.supposed_seconds);
-        let worked: f64 = steps.map(|(rate, supposed)| rate.value * supposed).sum();
+        let worked: f64 = steps.map(|(rate, modelled)| rate.value * modelled).sum();
         let in_steps = self.step_seconds.iter().sum::<f64>() - worked;
-        (self.beside_seconds.max(LEAST_BESIDE_SECONDS) + in_steps.max(0.0)) / waits_stretch(&self.reckoned)
+        (self.beside_seconds.max(MIN_OVERHEAD_SECONDS) + in_steps.max(0.0)) / overhead_factor(&self.reckoned)
     }
 }
 
@@ -359,8 +371,8 @@ mod tests {
     /// overhead outside its steps.
     fn waiting(size: f64, beside_seconds: f64) -> BuildRecord {
         let mut build = build(cost(IN_MEMORY, size), 1.0);
-        build.step_seconds[0] += WRITING_WAITS * beside_seconds;
-        build.step_seconds[4] += STEP_WAITS * beside_seconds;
+        build.step_seconds[0] += INGEST_OVERHEAD_SHARE * beside_seconds;
+        build.step_seconds[4] += STEP_OVERHEAD_SHARE * beside_seconds;
         build.beside_seconds = beside_seconds;
         build
     }

@@ -14,7 +14,7 @@ use ilmenite_backfill::shuffle::ShuffleNode;
 const ROW_NANOS: f64 = 100.0;
 const ROW_BYTE_NANOS: f64 = 0.5;
 /// The CPU time per byte of a row that an import parses from text.
-const MADE_BYTE_NANOS: f64 = 5.0;
+const PARSED_BYTE_NANOS: f64 = 5.0;
 /// The CPU time to sort entries. This pair and the following pairs give the time per entry and the time per
 /// byte.
 const SORTED_NANOS: (f64, f64) = (220.0, 4.0);
@@ -25,13 +25,13 @@ const VERIFIED_NANOS: (f64, f64) = (50.0, 1.5);
 const PUSHED_NANOS: (f64, f64) = (90.0, 1.5);
 const SHUFFLED_NANOS: (f64, f64) = (400.0, 2.5);
 /// The CPU time per byte to compress sorted runs for object storage.
-const PACKED_BYTE_NANOS: f64 = 2.5;
-const UNPACKED_BYTE_NANOS: f64 = 1.0;
+const COMPRESS_BYTE_NANOS: f64 = 2.5;
+const DECOMPRESS_BYTE_NANOS: f64 = 1.0;
 /// The assumed fraction of a unique index's keys that concurrent DML writes during the build, and that must
 /// therefore be reconciled, when statements use all the CPU.
 const RECONCILED_SHARE: f64 = 0.1;
 /// The minimum fraction of the CPU that a build gets, regardless of the statement load.
-const LEAST_SHARE: f64 = 0.15;
+const MIN_CPU_SHARE: f64 = 0.15;
 
 /// The nodes and threads available to a job.
 pub(crate) struct AvailableWorkers {
@@ -39,7 +39,7 @@ pub(crate) struct AvailableWorkers {
     pub slots: u32,
     pub threads: u32,
     /// The highest thread count of any single node.
-    pub threads_of_one: u32,
+    pub max_node_threads: u32,
     pub sorters: Vec<ShuffleNode>,
 }
 
@@ -48,7 +48,7 @@ pub(crate) struct BuildStrategy {
     /// The number of read-index subtasks. `ranges` is the number of write&ingest subtasks.
     pub reads: u64,
     pub ranges: u64,
-    pub made_bytes: u64,
+    pub parsed_bytes: u64,
     pub sorted: SortCostEstimate,
     pub through_storage: bool,
     pub is_shuffled: bool,
@@ -63,12 +63,12 @@ impl BuildStrategy {
         &self,
         cost: &mut BuildCost,
         workers: &AvailableWorkers,
-        rates: &BuildHistory,
+        history: &BuildHistory,
     ) -> usize {
         cost.writing_nodes = u64::from(workers.nodes).min(self.writers()) as u32;
         cost.free_seconds = self.work_seconds(cost, workers);
         cost.supposed_seconds = self.by_steps(cost.free_seconds);
-        let Some((steps, waits)) = rates.predict(self.through_storage, cost) else {
+        let Some((steps, overhead)) = history.predict(self.through_storage, cost) else {
             return 0;
         };
         for (work, seconds) in cost.free_seconds.iter_mut().enumerate() {
@@ -78,8 +78,8 @@ impl BuildStrategy {
             }
         }
         cost.step_seconds = self.by_steps(cost.planned_seconds());
-        cost.seconds = cost.step_seconds.iter().sum::<f64>() + waits;
-        rates.known(self.through_storage, cost)
+        cost.seconds = cost.step_seconds.iter().sum::<f64>() + overhead;
+        history.comparable_count(self.through_storage, cost)
     }
 
     /// Returns the step that actually performs the work normally done by step `work`. A read-index subtask
@@ -115,8 +115,8 @@ impl BuildStrategy {
     /// always attributed to write&ingest.
     fn work_seconds(&self, cost: &BuildCost, workers: &AvailableWorkers) -> StepSeconds {
         let read = cost.rows as f64 * ROW_NANOS + cost.row_bytes as f64 * ROW_BYTE_NANOS;
-        let of_entries = |(each, byte): (f64, f64)| cost.entries as f64 * each + cost.bytes as f64 * byte;
-        let packed_bytes = match self.through_storage && self.sorted.objects > 0 {
+        let entry_nanos = |(each, byte): (f64, f64)| cost.entries as f64 * each + cost.bytes as f64 * byte;
+        let compressed_bytes = match self.through_storage && self.sorted.objects > 0 {
             true => cost.bytes as f64,
             false => 0.0,
         };
@@ -124,25 +124,25 @@ impl BuildStrategy {
             true => (PUSHED_NANOS, SHUFFLED_NANOS),
             false => (SORTED_NANOS, INGESTED_NANOS),
         };
-        let sorted = of_entries(sorting) + packed_bytes * PACKED_BYTE_NANOS;
-        let unpacked = packed_bytes * UNPACKED_BYTE_NANOS;
-        let ingested = of_entries(ingesting) + unpacked;
+        let sorted = entry_nanos(sorting) + compressed_bytes * COMPRESS_BYTE_NANOS;
+        let decompression = compressed_bytes * DECOMPRESS_BYTE_NANOS;
+        let ingested = entry_nanos(ingesting) + decompression;
         // Computes the effective parallelism. The last wave of subtasks takes as long as a full wave, however
         // few subtasks it has.
         let parallelism = |subtasks: u64| {
             let subtasks = subtasks.max(1);
             subtasks as f64 / subtasks.div_ceil(u64::from(workers.threads)) as f64
         };
-        let seconds = |nanos: f64, threads: f64| nanos / workers.processors(threads, cost) / 1e9;
-        let made = self.made_bytes as f64 * MADE_BYTE_NANOS;
-        let reading = seconds(read + made + sorted, parallelism(self.reads));
+        let seconds = |nanos: f64, threads: f64| nanos / workers.effective_cpus(threads, cost) / 1e9;
+        let parsing = self.parsed_bytes as f64 * PARSED_BYTE_NANOS;
+        let reading = seconds(read + parsing + sorted, parallelism(self.reads));
         // The store uses one extra writer thread for each ingesting subtask.
         let ingesting = seconds(ingested, 2.0 * parallelism(self.writers()));
         let merging = match self.sorted.merges {
             0 => 0.0,
             merges => {
                 let passes = self.sorted.passes.max(1);
-                f64::from(passes) * seconds(unpacked + sorted, parallelism(merges / u64::from(passes)))
+                f64::from(passes) * seconds(decompression + sorted, parallelism(merges / u64::from(passes)))
             }
         };
         let reconciling = match self.is_unique {
@@ -150,7 +150,7 @@ impl BuildStrategy {
             false => 0.0,
         };
         let verifying = match self.verify {
-            VerifyLevel::Full => seconds(read + of_entries(VERIFIED_NANOS), parallelism(self.reads)),
+            VerifyLevel::Full => seconds(read + entry_nanos(VERIFIED_NANOS), parallelism(self.reads)),
             VerifyLevel::Sort | VerifyLevel::Off => 0.0,
         };
         [reading, merging, ingesting, reconciling, verifying]
@@ -161,17 +161,17 @@ impl AvailableWorkers {
     /// Returns the average number of CPUs that `threads` build threads get. With a thread for every CPU, the
     /// build gets the capacity that statements leave idle. A single thread waits only while statements occupy
     /// all CPUs.
-    fn processors(&self, threads: f64, cost: &BuildCost) -> f64 {
+    fn effective_cpus(&self, threads: f64, cost: &BuildCost) -> f64 {
         let slots = f64::from(self.slots);
         let threads = threads.min(slots);
-        let kept_to = f64::from(cost.processors * self.nodes.max(1));
+        let allowed_cpus = f64::from(cost.processors * self.nodes.max(1));
         // Restricting a build to some CPUs does not reserve them for it. The kernel treats a CPU that runs
         // only idle-priority build threads as idle, so it schedules statements there as on any other CPU.
         let (usable, free) = match cost.processors {
             0 => (threads, 1.0 - cost.load.powf(slots / threads)),
-            _ => (threads.min(kept_to), 1.0 - cost.load),
+            _ => (threads.min(allowed_cpus), 1.0 - cost.load),
         };
-        (usable * free.max(LEAST_SHARE)).min(threads * cost.share)
+        (usable * free.max(MIN_CPU_SHARE)).min(threads * cost.share)
     }
 }
 
@@ -182,7 +182,7 @@ fn step_times_reflect_parallelism_load_and_throttling() {
         nodes: 1,
         slots: 2,
         threads: 2,
-        threads_of_one: 2,
+        max_node_threads: 2,
         sorters: Vec::new(),
     };
     // The single-CPU times in milliseconds are 480 to scan and sort, 630 to ingest, 210 to verify, 100 to
@@ -198,7 +198,7 @@ fn step_times_reflect_parallelism_load_and_throttling() {
         };
         let way = BuildStrategy {
             reads,
-            made_bytes: 0,
+            parsed_bytes: 0,
             ranges: 1,
             sorted: SortCostEstimate {
                 objects: reads - 1,
@@ -226,11 +226,11 @@ fn step_times_reflect_parallelism_load_and_throttling() {
         ..BuildCost::default()
     };
     assert_eq!(
-        workers.processors(2.0, &aside),
+        workers.effective_cpus(2.0, &aside),
         0.5,
         "half of the one they keep to"
     );
     let mut two = workers;
     (two.nodes, two.slots) = (2, 4);
-    assert_eq!(two.processors(4.0, &aside), 1.0, "on each node");
+    assert_eq!(two.effective_cpus(4.0, &aside), 1.0, "on each node");
 }

@@ -15,15 +15,16 @@ use super::Estimator;
 pub(crate) const SAMPLE_ROWS: u64 = 8192;
 /// The maximum size of a sample. It matters for jobs that copy rows, because their samples hold whole rows.
 pub(crate) const SAMPLE_BYTES: u64 = 32 << 20;
-/// The number of positions at which a larger table is sampled. `PLACE_ROWS` rows are read at each position.
-const PLACES: u64 = 32;
-const PLACE_ROWS: usize = 256;
+/// The number of positions at which a larger table is sampled. `ROWS_PER_POSITION` rows are read at each
+/// position.
+const SAMPLE_POSITIONS: u64 = 32;
+const ROWS_PER_POSITION: usize = 256;
 /// The maximum relative change in the store's key count since statistics were collected, up to which their
 /// row count is trusted.
 const MAX_DRIFT: f64 = 0.03;
 /// The factor by which the store's key count may exceed the row count. The store also counts old MVCC
 /// versions, and on TiKV the rows of other tables in the same region.
-const OVERCOUNT: u64 = 4;
+const MAX_OVERCOUNT_FACTOR: u64 = 4;
 
 /// The source of a table's row count.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -38,12 +39,12 @@ pub enum RowCountSource {
 
 impl Estimator<'_> {
     /// Returns the row count of a table stored in `regions`, and the source of that count. If the statistics
-    /// are missing or stale, up to `countable` rows are counted by a scan.
+    /// are missing or stale, up to `max_counted_rows` rows are counted by a scan.
     pub(crate) async fn count_rows(
         &self,
         table: &TableInfo,
         regions: &[&Region],
-        countable: u64,
+        max_counted_rows: u64,
     ) -> Result<(u64, RowCountSource)> {
         let stored: u64 = regions.iter().map(|region| region.approximate_keys).sum();
         let known = ilmenite_stats::read(self.store, &[table.id])
@@ -60,8 +61,8 @@ impl Estimator<'_> {
             }
             None => (stored, RowCountSource::ByStore),
         };
-        let is_believed = matches!(known, RowCountSource::ByStatistics(drift) if drift <= MAX_DRIFT);
-        if is_believed || rows > OVERCOUNT * countable {
+        let is_trusted = matches!(known, RowCountSource::ByStatistics(drift) if drift <= MAX_DRIFT);
+        if is_trusted || rows > MAX_OVERCOUNT_FACTOR * max_counted_rows {
             return Ok((rows, known));
         }
         let (ts, mut batch, mut counted) = (self.store.timestamp().await?, KvBatch::new(), 0);
@@ -74,7 +75,7 @@ impl Estimator<'_> {
             let mut scan = self.store.scan(KeyRange::new(start, end), ts, options)?;
             while scan.next_batch(&mut batch).await? {
                 counted += batch.len() as u64;
-                if counted > countable {
+                if counted > max_counted_rows {
                     return Ok((rows.max(counted), known));
                 }
                 // Yields explicitly, because reads from the embedded store never yield.
@@ -98,13 +99,13 @@ impl Estimator<'_> {
             }
             return Ok(true);
         }
-        let apart = stored.div_ceil(PLACES);
+        let stride = stored.div_ceil(SAMPLE_POSITIONS);
         let mut before = 0;
         for region in regions {
             let end = before + region.approximate_keys;
-            let places = end.div_ceil(apart) - before.div_ceil(apart);
+            let positions = end.div_ceil(stride) - before.div_ceil(stride);
             before = end;
-            if places == 0 {
+            if positions == 0 {
                 continue;
             }
             let occupied = occupied_range(self.store, &region.range, ts).await;
@@ -115,12 +116,12 @@ impl Estimator<'_> {
             else {
                 continue;
             };
-            for place in spread(&rest, places) {
-                rest.start = rest.start.max(place);
+            for position in evenly_spaced_keys(&rest, positions) {
+                rest.start = rest.start.max(position);
                 if rest.is_empty() {
                     break;
                 }
-                let (_, last) = self.read(sample, rest.clone(), ts, PLACE_ROWS).await?;
+                let (_, last) = self.read(sample, rest.clone(), ts, ROWS_PER_POSITION).await?;
                 rest.start = last.map_or(rest.end.clone(), |last| key_successor(&last));
             }
         }
@@ -156,8 +157,8 @@ impl Estimator<'_> {
     }
 }
 
-/// Returns `places` evenly spaced keys in the range, treating keys as big-endian numbers.
-fn spread(range: &KeyRange, places: u64) -> Vec<Bytes> {
+/// Returns `positions` evenly spaced keys in the range, treating keys as big-endian numbers.
+fn evenly_spaced_keys(range: &KeyRange, positions: u64) -> Vec<Bytes> {
     let (first, last) = (&range.start[..], &range.end[..]);
     let common = first.iter().zip(last).take_while(|(a, b)| a == b).count();
     let number = |key: &[u8]| {
@@ -168,20 +169,20 @@ fn spread(range: &KeyRange, places: u64) -> Vec<Bytes> {
         u64::from_be_bytes(bytes)
     };
     let (from, to) = (number(first), number(last));
-    let key = |place: u64| {
-        let way = u128::from(to.saturating_sub(from)) * u128::from(place) / u128::from(places);
-        let number = (from + way as u64).to_be_bytes();
+    let key = |position: u64| {
+        let offset = u128::from(to.saturating_sub(from)) * u128::from(position) / u128::from(positions);
+        let number = (from + offset as u64).to_be_bytes();
         Bytes::from([&first[..common], &number].concat())
     };
     std::iter::once(range.start.clone())
-        .chain((1..places).map(key))
+        .chain((1..positions).map(key))
         .collect()
 }
 
 /// The index entries generated from a sample of rows. `entries` has one element per index, followed by one
 /// for the row copies if the job copies rows.
 pub(crate) struct TableSample {
-    extension: RowExtender,
+    extender: RowExtender,
     codecs: Vec<IndexCodec>,
     /// For each index, the dimension of its column if it is a VECTOR index that has no model yet.
     untrained: Vec<Option<u32>>,
@@ -197,7 +198,7 @@ pub(crate) struct SampledEntries {
     pub keys: Vec<(Vec<u8>, Vec<u8>)>,
     pub bytes: u64,
     /// The cumulative row count and byte count after each batch.
-    marks: Vec<(u64, u64)>,
+    batch_totals: Vec<(u64, u64)>,
 }
 
 impl SampledEntries {
@@ -209,15 +210,16 @@ impl SampledEntries {
     /// Returns the relative error of the estimated bytes per row, as twice the standard error. Adjacent rows
     /// are correlated, so each batch counts as one observation.
     pub(crate) fn error(&self) -> f64 {
-        let (Some(&(rows, bytes @ 1..)), batches @ 2..) = (self.marks.last(), self.marks.len()) else {
+        let (Some(&(rows, bytes @ 1..)), batches @ 2..) = (self.batch_totals.last(), self.batch_totals.len())
+        else {
             return 0.0;
         };
         let (each, batches) = (bytes as f64 / rows as f64, batches as f64);
-        let from = std::iter::once(&(0, 0)).chain(&self.marks);
-        let off = from
-            .zip(&self.marks)
+        let from = std::iter::once(&(0, 0)).chain(&self.batch_totals);
+        let deviation = from
+            .zip(&self.batch_totals)
             .map(|(from, to)| (to.1 - from.1) as f64 - each * (to.0 - from.0) as f64);
-        let squares: f64 = off.map(|off| off * off).sum();
+        let squares: f64 = deviation.map(|deviation| deviation * deviation).sum();
         2.0 * (squares * batches / (batches - 1.0)).sqrt() / bytes as f64
     }
 
@@ -234,16 +236,20 @@ impl SampledEntries {
 
 impl TableSample {
     pub(crate) fn new(table: &TableInfo, indexes: &[&IndexInfo]) -> Result<Self> {
-        TableSample::with(table, indexes, RepartitionCopier::for_repartitioning(table)?)
+        TableSample::with_copier(table, indexes, RepartitionCopier::for_repartitioning(table)?)
     }
 
     /// Creates an empty sample that collects whole rows with all their index entries, as an import writes
     /// them.
-    pub(crate) fn filling(table: &TableInfo) -> Result<Self> {
-        TableSample::with(table, &[], Some(RepartitionCopier::for_bulk_load(table)?))
+    pub(crate) fn for_import(table: &TableInfo) -> Result<Self> {
+        TableSample::with_copier(table, &[], Some(RepartitionCopier::for_bulk_load(table)?))
     }
 
-    fn with(table: &TableInfo, indexes: &[&IndexInfo], copier: Option<RepartitionCopier>) -> Result<Self> {
+    fn with_copier(
+        table: &TableInfo,
+        indexes: &[&IndexInfo],
+        copier: Option<RepartitionCopier>,
+    ) -> Result<Self> {
         let ids: Vec<IndexId> = indexes.iter().map(|index| index.id).collect();
         let codecs = indexes.iter().map(|index| IndexCodec::new(table, index));
         let untrained = |index: &&IndexInfo| {
@@ -254,7 +260,7 @@ impl TableSample {
         };
         Ok(TableSample {
             untrained: indexes.iter().map(untrained).collect(),
-            extension: RowExtender::for_indexes(table, &ids)?,
+            extender: RowExtender::for_indexes(table, &ids)?,
             codecs: codecs.collect::<std::result::Result<_, _>>()?,
             entries: vec![SampledEntries::default(); indexes.len() + usize::from(copier.is_some())],
             copier,
@@ -274,8 +280,8 @@ impl TableSample {
             for (record, row) in batch.iter() {
                 encoder.set_table(decode_table_id(record).unwrap_or_default());
                 let handle = decode_record_handle(record)?;
-                let row = self.extension.extend(row, handle, &mut extended)?;
-                if !self.extension.index_includes_row(at) {
+                let row = self.extender.extend(row, handle, &mut extended)?;
+                if !self.extender.index_includes_row(at) {
                     continue;
                 }
                 let mut entries = encoder.entries(row, handle)?;
@@ -303,7 +309,7 @@ impl TableSample {
         self.rows += batch.len() as u64;
         self.row_bytes += batch.bytes() as u64;
         for entries in &mut self.entries {
-            entries.marks.push((self.rows, entries.bytes));
+            entries.batch_totals.push((self.rows, entries.bytes));
         }
         Ok(())
     }
@@ -318,7 +324,7 @@ mod tests {
         let error = |marks: &[(u64, u64)]| {
             let marks = marks.to_vec();
             SampledEntries {
-                marks,
+                batch_totals: marks,
                 ..SampledEntries::default()
             }
             .error()
@@ -333,7 +339,7 @@ mod tests {
     fn sample_positions_are_evenly_spaced_over_the_key_range() {
         let key = |id: u64| [b"t1_r", &id.to_be_bytes()[..]].concat();
         let range = KeyRange::new(key(1_000), key(2_000));
-        let places = spread(&range, 4);
+        let places = evenly_spaced_keys(&range, 4);
         assert_eq!(places[0], range.start);
         for (place, id) in places.iter().zip([1_000, 1_250, 1_500, 1_750]) {
             // A sampling position may have more bytes than a row key, in which case it sorts just after that
@@ -344,6 +350,10 @@ mod tests {
             );
         }
         let one = KeyRange::new(key(5), key_successor(&key(5)));
-        assert!(spread(&one, 3).iter().all(|place| *place >= one.start));
+        assert!(
+            evenly_spaced_keys(&one, 3)
+                .iter()
+                .all(|place| *place >= one.start)
+        );
     }
 }

@@ -53,7 +53,7 @@ pub struct BuildCost {
 
 impl BuildCost {
     /// Returns the minimum ingestion time under a write speed limit, or 0 if there is no limit.
-    pub(crate) fn least_writing_seconds(&self, write_speed: u64) -> f64 {
+    pub(crate) fn min_ingest_seconds(&self, write_speed: u64) -> f64 {
         match write_speed {
             0 => 0.0,
             speed => self.bytes as f64 / speed as f64 / f64::from(self.writing_nodes.max(1)),
@@ -63,7 +63,7 @@ impl BuildCost {
     /// Returns the estimated duration of each step under the write speed limit with which the build started.
     pub(crate) fn planned_seconds(&self) -> [f64; BUILD_STEPS.len()] {
         let [reading, merging, writing, reconciling, verifying] = self.free_seconds;
-        let writing = writing.max(self.least_writing_seconds(self.write_speed));
+        let writing = writing.max(self.min_ingest_seconds(self.write_speed));
         [reading, merging, writing, reconciling, verifying]
     }
 }

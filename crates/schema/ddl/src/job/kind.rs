@@ -103,7 +103,7 @@ impl JobType {
         )
     }
 
-    pub fn of(statement: &DdlStatement) -> JobType {
+    pub fn from_statement(statement: &DdlStatement) -> JobType {
         match statement {
             DdlStatement::CreateDatabase { .. } => JobType::CreateSchema,
             DdlStatement::AlterDatabase { .. } => JobType::SchemaCharset,
@@ -117,7 +117,7 @@ impl JobType {
             DdlStatement::CreateSequence { .. } => JobType::CreateSequence,
             DdlStatement::AlterSequence { .. } => JobType::AlterSequence,
             DdlStatement::DropSequences { .. } => JobType::DropSequence,
-            DdlStatement::Program(change) => JobType::of_program(&change.action),
+            DdlStatement::Program(change) => JobType::from_program_action(&change.action),
             DdlStatement::DropTables { .. } => JobType::DropTable,
             DdlStatement::TruncateTable { .. } => JobType::TruncateTable,
             DdlStatement::ImportInto(_) => JobType::ImportInto,
@@ -137,7 +137,7 @@ impl JobType {
             DdlStatement::RenameTables { renames } if renames.len() > 1 => JobType::RenameTables,
             DdlStatement::RenameTables { .. } => JobType::RenameTable,
             DdlStatement::AlterTable { actions, .. } => match &actions[..] {
-                [only] => JobType::of_action(only),
+                [only] => JobType::from_alter_action(only),
                 _ => JobType::MultiSchemaChange,
             },
             DdlStatement::LockTables { .. } | DdlStatement::LockAllTables => JobType::LockTable,
@@ -146,7 +146,7 @@ impl JobType {
         }
     }
 
-    fn of_program(action: &ProgramAction) -> JobType {
+    fn from_program_action(action: &ProgramAction) -> JobType {
         match action {
             ProgramAction::CreateRoutine { .. } => JobType::CreateRoutine,
             ProgramAction::AlterRoutine { .. } => JobType::AlterRoutine,
@@ -163,7 +163,7 @@ impl JobType {
         }
     }
 
-    pub fn of_action(action: &AlterAction) -> JobType {
+    pub fn from_alter_action(action: &AlterAction) -> JobType {
         match action {
             AlterAction::AddIndex(spec) if spec.primary => JobType::AddPrimaryKey,
             AlterAction::AddIndex(_) => JobType::AddIndex,

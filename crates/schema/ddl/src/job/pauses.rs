@@ -6,7 +6,7 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of pauses recorded. Older pauses are discarded and then count as running time.
-const KEPT: usize = 64;
+const MAX_PAUSES: usize = 64;
 
 /// A job's pauses, oldest first, in Unix milliseconds on the store's clock.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -23,18 +23,18 @@ impl PauseHistory {
 
     pub(super) fn add(&mut self, pause_ms: Range<u64>) {
         self.0.push(pause_ms);
-        self.0.drain(..self.0.len().saturating_sub(KEPT));
+        self.0.drain(..self.0.len().saturating_sub(MAX_PAUSES));
     }
 
-    /// Returns the number of seconds in `while_ms` during which the job was not paused.
-    pub(crate) fn worked_seconds(&self, while_ms: Range<u64>) -> f64 {
+    /// Returns the number of seconds in `interval_ms` during which the job was not paused.
+    pub(crate) fn worked_seconds(&self, interval_ms: Range<u64>) -> f64 {
         let within = |other: &Range<u64>| {
             other
                 .end
-                .min(while_ms.end)
-                .saturating_sub(other.start.max(while_ms.start))
+                .min(interval_ms.end)
+                .saturating_sub(other.start.max(interval_ms.start))
         };
-        within(&while_ms).saturating_sub(self.0.iter().map(within).sum()) as f64 / 1000.0
+        within(&interval_ms).saturating_sub(self.0.iter().map(within).sum()) as f64 / 1000.0
     }
 }
 
@@ -47,5 +47,5 @@ fn running_time_excludes_pauses() {
     let worked = [0..10_000, 3_000..7_000, 9_000..9_500, 3_000..4_000].map(|ms| pauses.worked_seconds(ms));
     assert_eq!(worked, [4.0, 1.0, 0.5, 0.0]);
     (0..100).for_each(|n| pauses.add(n..n + 1));
-    assert_eq!(pauses.0.len(), KEPT);
+    assert_eq!(pauses.0.len(), MAX_PAUSES);
 }

@@ -262,7 +262,7 @@ pub(crate) enum Rollback {
 
 impl Job {
     /// Ends the first step of a job that follows `plan`.
-    pub(crate) fn follow(&mut self, plan: JobPlan) {
+    pub(crate) fn start_plan(&mut self, plan: JobPlan) {
         (self.plan, self.stage) = (plan, Begin);
         self.advance();
     }
@@ -273,7 +273,8 @@ impl Job {
         let Some((_, (current, _))) = rest.next() else {
             return;
         };
-        if let Some((at, (_, stage))) = rest.find(|(_, (group, _))| *group == current || self.enters(*group))
+        if let Some((at, (_, stage))) =
+            rest.find(|(_, (group, _))| *group == current || self.enters_group(*group))
         {
             self.move_to(at, stage);
         }
@@ -288,7 +289,8 @@ impl Job {
             .sequence()
             .enumerate()
             .take(self.position().saturating_add(1));
-        let starts = reached.filter(|(_, (group, stage))| stage.takes_snapshot() && self.enters(*group));
+        let starts =
+            reached.filter(|(_, (group, stage))| stage.takes_snapshot() && self.enters_group(*group));
         if let Some((at, (_, stage))) = starts.last() {
             self.move_to(at, stage);
         }
@@ -332,11 +334,11 @@ impl Job {
         self.stage = stage;
     }
 
-    fn enters(&self, group: usize) -> bool {
-        self.meets(self.plan.stages().groups[group].0)
+    fn enters_group(&self, group: usize) -> bool {
+        self.meets_condition(self.plan.stages().groups[group].0)
     }
 
-    fn meets(&self, condition: When) -> bool {
+    fn meets_condition(&self, condition: When) -> bool {
         let mut subjobs = self.subjobs.iter();
         match condition {
             When::Always => true,
@@ -344,7 +346,9 @@ impl Job {
                 subjob.added_index().is_some()
                     && matches!(&subjob.action, AlterAction::AddIndex(spec) if spec.unique || spec.primary)
             }),
-            When::Verifying => self.reorg.verify == VerifyLevel::Full || self.meets(When::UniqueEntries),
+            When::Verifying => {
+                self.reorg.verify == VerifyLevel::Full || self.meets_condition(When::UniqueEntries)
+            }
             When::NewVectorIndexes => subjobs.any(|subjob| subjob.adds_vector_index()),
             When::RowDefaults => subjobs.any(|subjob| subjob.fills_newer_rows),
             When::NewForeignKeys => self.validates_foreign_keys() && self.builds_indexes(),

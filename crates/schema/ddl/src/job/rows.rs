@@ -129,7 +129,7 @@ impl ObjectSweep {
     }
 
     /// Returns the schedule after one more cleanup pass, or `None` if that pass was the last.
-    pub(crate) fn looked(&self, now_ms: u64) -> Option<Self> {
+    pub(crate) fn after_pass(&self, now_ms: u64) -> Option<Self> {
         let pause = Self::PAUSES_SECONDS.get(self.looks as usize + 1)?;
         Some(ObjectSweep {
             looks: self.looks + 1,
@@ -263,7 +263,7 @@ impl JobStore {
 
     /// Stores the time of the next cleanup pass over a finished task's objects, or deletes the schedule after
     /// the last pass. Losing a race with another owner's update is harmless.
-    pub(crate) async fn swept(
+    pub(crate) async fn record_sweep(
         &self,
         old: &StoredMetadataRow<ObjectSweep>,
         next: Option<&ObjectSweep>,
@@ -279,7 +279,10 @@ impl JobStore {
 
     /// Removes the records of ranges whose data has been deleted. The records have no other writer, so no
     /// precondition is needed.
-    pub(crate) async fn ranges_deleted(&self, ranges: &[&StoredMetadataRow<DeleteRange>]) -> Result<()> {
+    pub(crate) async fn remove_deleted_ranges(
+        &self,
+        ranges: &[&StoredMetadataRow<DeleteRange>],
+    ) -> Result<()> {
         let mut change = ConditionalWrite::default();
         for range in ranges {
             change.delete(range.key.clone());
@@ -301,7 +304,7 @@ mod tests {
         loop {
             now_ms = sweep.next_look_ms;
             looked_at.push(now_ms / 1000);
-            match sweep.looked(now_ms) {
+            match sweep.after_pass(now_ms) {
                 Some(next) => sweep = next,
                 None => break,
             }

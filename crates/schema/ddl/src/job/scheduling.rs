@@ -16,7 +16,7 @@ impl Job {
     /// tables that its statement names, so jobs on them must run serially. A foreign key added after this
     /// call is not covered, but each step reads the tables from the store and so still sees the other job's
     /// changes.
-    pub(crate) fn involve_relatives(&mut self, view: &SchemaView) {
+    pub(crate) fn involve_related_tables(&mut self, view: &SchemaView) {
         if !self.statement.affects_related_tables() {
             return;
         }
@@ -88,37 +88,37 @@ impl Job {
         // A job that involves all tables, such as a global read lock, need not wait for a postponed, paused
         // or queued job. Such a job changes nothing now, and before it continues it waits for any session
         // that has locked its tables.
-        let is_still = other.is_postponed()
+        let is_inactive = other.is_postponed()
             || other.state == JobState::Paused
             || (other.state == JobState::Queueing && !other.statement.changes_only_locks());
         // A request for read locks, such as a dump makes, does not wait for a job that is postponed or held
         // up by read-only mode, because only an operator can let that job continue.
-        let is_passed = self.statement.takes_only_read_locks()
+        let can_be_bypassed = self.statement.takes_only_read_locks()
             && (other.is_postponed() || other.read_only_blocker(view).is_some());
-        let sleeps = is_passed || (is_still && self.involving == [InvolvedObject::everything()]);
-        is_first && !sleeps && self.conflicts_with(other) && !self.overtakes(other, view)
+        let is_ignored = can_be_bypassed || (is_inactive && self.involving == [InvolvedObject::everything()]);
+        is_first && !is_ignored && self.conflicts_with(other) && !self.may_run_before(other, view)
     }
 
     /// Returns whether this job may run ahead of `other`. It may if its session holds table locks and `other`
     /// is blocked by table locks. `other` could be waiting for this very session, so waiting for `other`
     /// could deadlock.
-    fn overtakes(&self, other: &Job, view: &SchemaView) -> bool {
+    fn may_run_before(&self, other: &Job, view: &SchemaView) -> bool {
         let Some(session) = &self.session else {
             return false;
         };
         view.locks().any(|lock| lock.is_held_by_session(session))
             && (other.stage == JobStage::Begin || self.statement.changes_only_locks())
-            && !other.lockers(view).is_empty()
+            && !other.lock_blockers(view).is_empty()
     }
 
     /// Returns the sessions whose table locks keep this job in the queue.
-    pub(crate) fn lockers(&self, view: &SchemaView) -> Vec<Blocker> {
+    pub(crate) fn lock_blockers(&self, view: &SchemaView) -> Vec<Blocker> {
         if self.state != JobState::Queueing || self.statement.unlocks() {
             return Vec::new();
         }
-        let mut lockers = Vec::new();
+        let mut lock_blockers = Vec::new();
         for lock in view.locks() {
-            if self.shares(lock, view) || !self.concerns(lock, view) {
+            if self.is_compatible_with(lock, view) || !self.is_covered_by(lock, view) {
                 continue;
             }
             for holder in &lock.holders {
@@ -129,7 +129,7 @@ impl Job {
                     continue;
                 }
                 let table = view.qualified_name(lock.table_id);
-                lockers.push(Blocker {
+                lock_blockers.push(Blocker {
                     node: session.node.clone(),
                     connection_id: session.connection_id,
                     user: String::new(),
@@ -142,11 +142,11 @@ impl Job {
                 });
             }
         }
-        lockers
+        lock_blockers
     }
 
     /// Returns whether `lock` is a read lock and this job also needs only read access to the locked table.
-    fn shares(&self, lock: &TableLock, view: &SchemaView) -> bool {
+    fn is_compatible_with(&self, lock: &TableLock, view: &SchemaView) -> bool {
         let only_reads = match &self.statement {
             DdlStatement::LockTables { tables } if lock.table_id != ALL_TABLES => {
                 let mut written = tables.iter().filter(|(_, mode)| *mode == LockMode::Write);
@@ -156,8 +156,8 @@ impl Job {
                 })
             }
             DdlStatement::CreateTableLike { table, .. } if lock.table_id != ALL_TABLES => {
-                let there = view.table(&table.schema.lower, &table.table.lower);
-                there.is_none_or(|there| there.id != lock.table_id)
+                let existing = view.table(&table.schema.lower, &table.table.lower);
+                existing.is_none_or(|existing| existing.id != lock.table_id)
             }
             statement => statement.takes_only_read_locks(),
         };
@@ -165,7 +165,7 @@ impl Job {
     }
 
     /// Returns whether `lock` covers a table that this job involves.
-    pub(crate) fn concerns(&self, lock: &TableLock, view: &SchemaView) -> bool {
+    pub(crate) fn is_covered_by(&self, lock: &TableLock, view: &SchemaView) -> bool {
         if lock.table_id == ALL_TABLES {
             return true;
         }

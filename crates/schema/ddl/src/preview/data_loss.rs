@@ -6,12 +6,12 @@ use ilmenite_catalog::{SchemaView, TableInfo};
 use ilmenite_codec::key::record_range;
 use ilmenite_store::KeyRange;
 
-use crate::estimate::{COUNTED_ON_REQUEST, Estimator};
+use crate::estimate::{Estimator, MAX_ROWS_COUNTED_ON_REQUEST};
 use crate::job::Job;
 
 /// The maximum number of rows that EXPLAIN counts to report data loss, over all tables of a statement. Beyond
 /// that, it uses estimates.
-const COUNTED: u64 = COUNTED_ON_REQUEST;
+const MAX_COUNTED_ROWS: u64 = MAX_ROWS_COUNTED_ON_REQUEST;
 
 /// Data that a schema change discards.
 #[derive(Debug, Clone, PartialEq)]
@@ -84,9 +84,10 @@ pub(super) async fn data_losses(
         } => {
             if let Some(mut table) = table(name).cloned() {
                 let what = format!("all rows of the named partitions of table {}", table.name);
-                for of in table.partition.iter_mut().filter(|_| !names.is_empty()) {
-                    of.definitions
-                        .retain(|one| names.iter().any(|name| name.lower == one.name.lower));
+                for partitioning in table.partition.iter_mut().filter(|_| !names.is_empty()) {
+                    partitioning
+                        .definitions
+                        .retain(|definition| names.iter().any(|name| name.lower == definition.name.lower));
                 }
                 // Clear the table id, so that the rows of the selected partitions are not estimated from
                 // the statistics of the whole table.
@@ -103,16 +104,16 @@ pub(super) async fn data_losses(
         }
         _ => {}
     }
-    let (mut losses, mut countable) = (Vec::new(), COUNTED);
+    let (mut losses, mut max_counted_rows) = (Vec::new(), MAX_COUNTED_ROWS);
     for (what, table, undo) in lost.into_iter().filter(|(_, table, _)| table.has_rows()) {
         let mut regions = Vec::new();
         for (start, end) in table.physical_ids().map(record_range) {
             regions.extend(estimator.store.regions(&KeyRange::new(start, end)).await?);
         }
         let (rows, _) = estimator
-            .count_rows(&table, &Vec::from_iter(&regions), countable)
+            .count_rows(&table, &Vec::from_iter(&regions), max_counted_rows)
             .await?;
-        countable = countable.saturating_sub(rows);
+        max_counted_rows = max_counted_rows.saturating_sub(rows);
         losses.push(DataLoss { what, rows, undo });
     }
     Ok(losses)

@@ -18,9 +18,9 @@ use crate::worker::dry_run::{ImportDryRun, dry_run_import};
 use ilmenite_backfill::{ImportRowSample, duplicate_key_error, file_groups};
 
 /// The number of keys looked up in one request to the store.
-const LOOKED_UP: usize = 256;
+const LOOKUP_BATCH_KEYS: usize = 256;
 /// The memory overhead, in bytes, of a key-value pair whose key and value are allocated separately.
-const HELD_PAIR_BYTES: usize = 96;
+const PAIR_OVERHEAD_BYTES: usize = 96;
 
 /// The result of an import's dry run.
 #[derive(Debug, Clone, PartialEq)]
@@ -33,15 +33,15 @@ pub struct ImportPreview {
     /// is not, or the reverse.
     pub unknown_files: usize,
     /// The number of sampled rows. `conflicts_with_table` counts the sampled rows that share a unique key
-    /// with an existing row, and `conflicts_among` counts the remaining rows that share one with an earlier
-    /// sampled row.
+    /// with an existing row, and `conflicts_within_sample` counts the remaining rows that share one with an
+    /// earlier sampled row.
     pub sampled: u64,
     pub conflicts_with_table: u64,
-    pub conflicts_among: u64,
+    pub conflicts_within_sample: u64,
     /// The free space on the store's disk, or `None` if the store is not embedded in this process.
     pub free_bytes: Option<u64>,
     /// The errors with which the import would fail.
-    pub refusals: Vec<DdlError>,
+    pub errors: Vec<DdlError>,
 }
 
 /// A primary or unique key of one sampled row.
@@ -57,7 +57,7 @@ struct UniqueKey {
 #[derive(Default)]
 struct SampledConflicts {
     with_table: u64,
-    among: u64,
+    within_sample: u64,
     first: Option<DdlError>,
 }
 
@@ -82,29 +82,29 @@ pub(crate) async fn preview_import(
     table.indexes.retain(|index| index.state == SchemaState::Public);
     table.retained_indexes.clear();
 
-    let sample = sample_of(&table, &first.rows)?;
-    let (keys, without_place) = unique_keys(&table, &sample, first.needs_auto_ids)?;
+    let sample = truncated_sample(&table, &first.rows)?;
+    let (keys, partition_error) = unique_keys(&table, &sample, first.needs_auto_ids)?;
     let conflicts = conflicts(estimator.store, &table, &keys, snapshot).await?;
-    let (times, unknown_files) = times_as_much(import, first.share);
-    let times = times * first.rows.len() as f64 / sample.len().max(1) as f64;
+    let (scale, unknown_files) = scale_factor(import, first.share);
+    let scale = scale * first.rows.len() as f64 / sample.len().max(1) as f64;
     let uri = Some(&*settings.cloud_storage_uri).filter(|uri| !uri.is_empty());
     let readers = file_groups(import).len() as u64;
     let estimate = estimator
-        .estimate_import(&job, &table, uri, &sample, times, readers)
+        .estimate_import(&job, &table, uri, &sample, scale, readers)
         .await?;
     let free_bytes = match estimator.store.disk_shortfall() == 0 {
         true => estimator.store.usage().map(|usage| usage.disk_free_bytes),
         false => Some(0),
     };
-    let no_room = free_bytes
-        .filter(|free| *free < estimate.least_bytes)
+    let no_space = free_bytes
+        .filter(|free| *free < estimate.min_free_bytes)
         .map(|free| {
-            let (least, free) = (estimate.least_bytes.div_ceil(1 << 20), free >> 20);
-            let said = format!(
-                "the import needs at least {least} MiB of disk space, but the store has only {free} \
+            let (needed, free) = (estimate.min_free_bytes.div_ceil(1 << 20), free >> 20);
+            let message = format!(
+                "the import needs at least {needed} MiB of disk space, but the store has only {free} \
                  MiB free"
             );
-            DdlError::from(Error::import_precheck_failed(said))
+            DdlError::from(Error::import_precheck_failed(message))
         });
     let duplicate = conflicts.first.filter(|_| !import.resolves_duplicates());
     Ok(ImportPreview {
@@ -114,9 +114,9 @@ pub(crate) async fn preview_import(
         unknown_files,
         sampled: sample.len() as u64,
         conflicts_with_table: conflicts.with_table,
-        conflicts_among: conflicts.among,
+        conflicts_within_sample: conflicts.within_sample,
         free_bytes,
-        refusals: [without_place, duplicate, no_room]
+        errors: [partition_error, duplicate, no_space]
             .into_iter()
             .flatten()
             .collect(),
@@ -134,21 +134,21 @@ async fn conflicts(
     let mut conflicts = SampledConflicts::default();
     let mut seen: BTreeSet<&[u8]> = BTreeSet::new();
     let mut counted = None;
-    for some in keys.chunks(LOOKED_UP) {
-        let asked: Vec<Bytes> = some.iter().map(|unique| unique.key.clone()).collect();
+    for chunk in keys.chunks(LOOKUP_BATCH_KEYS) {
+        let lookup_keys: Vec<Bytes> = chunk.iter().map(|unique| unique.key.clone()).collect();
         let found = match ts {
-            Some(ts) => store.batch_get(&asked, ts).await?,
-            None => vec![None; asked.len()],
+            Some(ts) => store.batch_get(&lookup_keys, ts).await?,
+            None => vec![None; lookup_keys.len()],
         };
-        for (unique, found) in some.iter().zip(found) {
-            let is_again = !seen.insert(&unique.key[..]);
+        for (unique, found) in chunk.iter().zip(found) {
+            let is_repeated = !seen.insert(&unique.key[..]);
             let is_in_table = found.is_some() && !unique.is_global;
-            if counted == Some(unique.row) || !(is_again || is_in_table) {
+            if counted == Some(unique.row) || !(is_repeated || is_in_table) {
                 continue;
             }
             counted = Some(unique.row);
             conflicts.with_table += u64::from(is_in_table);
-            conflicts.among += u64::from(!is_in_table);
+            conflicts.within_sample += u64::from(!is_in_table);
             if conflicts.first.is_none() {
                 conflicts.first = Some(duplicate_key_error(table, &unique.key, &unique.value)?);
             }
@@ -161,7 +161,7 @@ async fn conflicts(
 
 /// Truncates `rows` to the row and byte limits of a table sample. Index entries count toward the byte limit,
 /// so a table with more indexes gets fewer rows.
-fn sample_of(table: &TableInfo, rows: &KvBatch) -> Result<KvBatch> {
+fn truncated_sample(table: &TableInfo, rows: &KvBatch) -> Result<KvBatch> {
     let mut copier = RepartitionCopier::for_bulk_load(table)?;
     let (mut sample, mut pairs, mut bytes) = (KvBatch::new(), KvBatch::new(), 0_usize);
     for (key, row) in rows.iter().take(SAMPLE_ROWS as usize) {
@@ -169,7 +169,7 @@ fn sample_of(table: &TableInfo, rows: &KvBatch) -> Result<KvBatch> {
         pairs.clear();
         copier.copy(table.id, row, decode_record_handle(key)?, &mut pairs)?;
         // A row that fits no partition produces no pairs, so its own size is counted.
-        bytes += pairs.bytes().max(row.len()) + pairs.len() * HELD_PAIR_BYTES;
+        bytes += pairs.bytes().max(row.len()) + pairs.len() * PAIR_OVERHEAD_BYTES;
         if bytes as u64 > SAMPLE_BYTES {
             break;
         }
@@ -180,7 +180,7 @@ fn sample_of(table: &TableInfo, rows: &KvBatch) -> Result<KvBatch> {
 /// Returns the factor that scales the sample up to the whole import, and the number of files that this factor
 /// does not cover. The sample is the fraction `share` of the first file. A file is covered if it and the
 /// first file are both compressed or both uncompressed.
-fn times_as_much(import: &ImportInto, share: f64) -> (f64, usize) {
+fn scale_factor(import: &ImportInto, share: f64) -> (f64, usize) {
     let Some(first) = import.first_file() else {
         return (0.0, 0);
     };
@@ -204,32 +204,37 @@ fn unique_keys(
     rows: &KvBatch,
     are_numbered: bool,
 ) -> Result<(Vec<UniqueKey>, Option<DdlError>)> {
-    let is_open = |offset: usize| {
+    let is_generated_later = |offset: usize| {
         are_numbered
             && table.columns[offset]
                 .field_type
                 .flags
                 .has(FieldFlags::AUTO_INCREMENT)
     };
-    let is_settled = |index: &IndexInfo| !index.columns.iter().any(|column| is_open(column.offset));
-    let is_of_primary = |offset: usize| table.columns[offset].field_type.flags.has(FieldFlags::PRI_KEY);
-    let handles_are_settled =
-        table.has_clustered_key() && !(0..table.columns.len()).any(|at| is_of_primary(at) && is_open(at));
+    let has_final_keys = |index: &IndexInfo| {
+        !index
+            .columns
+            .iter()
+            .any(|column| is_generated_later(column.offset))
+    };
+    let is_in_primary_key = |offset: usize| table.columns[offset].field_type.flags.has(FieldFlags::PRI_KEY);
+    let handles_are_final = table.has_clustered_key()
+        && !(0..table.columns.len()).any(|at| is_in_primary_key(at) && is_generated_later(at));
     let mut copier = RepartitionCopier::for_bulk_load(table)?.only_unique();
-    let (mut keys, mut without_place, mut pairs) = (Vec::new(), None, KvBatch::new());
+    let (mut keys, mut partition_error, mut pairs) = (Vec::new(), None, KvBatch::new());
     for (at, (record, row)) in rows.iter().enumerate() {
         let handle = decode_record_handle(record)?;
         pairs.clear();
-        let has_place = copier.copy(table.id, row, handle, &mut pairs)?;
-        if !has_place && !are_numbered && without_place.is_none() {
-            without_place = Some(DdlError::from(copier.no_partition_error(row, handle)));
+        let has_partition = copier.copy(table.id, row, handle, &mut pairs)?;
+        if !has_partition && !are_numbered && partition_error.is_none() {
+            partition_error = Some(DdlError::from(copier.no_partition_error(row, handle)));
         }
         for (key, value) in pairs.iter() {
             let index = match decode_table_key(key)? {
                 TableKey::Record { .. } => None,
                 TableKey::Index { index_id, .. } => table.index_by_id(index_id),
             };
-            if index.map_or(handles_are_settled, is_settled) {
+            if index.map_or(handles_are_final, has_final_keys) {
                 keys.push(UniqueKey {
                     row: at,
                     key: Bytes::copy_from_slice(key),
@@ -239,5 +244,5 @@ fn unique_keys(
             }
         }
     }
-    Ok((keys, without_place))
+    Ok((keys, partition_error))
 }

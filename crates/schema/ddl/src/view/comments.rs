@@ -21,8 +21,8 @@ pub(super) fn public_comments(comments: &[String]) -> String {
     public.join(", ")
 }
 
-fn how_sorted(taken: &BuildCost) -> String {
-    match (taken.objects, taken.runs, taken.is_shuffled) {
+fn describe_sort(actual: &BuildCost) -> String {
+    match (actual.objects, actual.runs, actual.is_shuffled) {
         (0, 0, true) => "sorted in the nodes' memory".into(),
         (0, 0, false) => "sorted in memory".into(),
         (0, ..) => "sorted on local disk".into(),
@@ -50,8 +50,8 @@ pub(super) fn comments(
         parts.extend(
             job.actual_cost
                 .as_ref()
-                .filter(|taken| taken.entries > 0)
-                .map(how_sorted),
+                .filter(|actual| actual.entries > 0)
+                .map(describe_sort),
         );
         if job.reorg.concurrency != 4 {
             parts.push(format!("thread={}", job.reorg.concurrency));

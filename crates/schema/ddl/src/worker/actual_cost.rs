@@ -16,7 +16,7 @@ const BACKFILL_STEPS: usize = 3;
 
 impl Worker {
     /// Computes the actual cost of a completed `backfill` task.
-    pub(super) async fn taken_by_backfill(
+    pub(super) async fn backfill_cost(
         &self,
         meta: &BuildMeta,
         task: &Task,
@@ -47,7 +47,7 @@ impl Worker {
     }
 
     /// Adds the step durations of a completed `finish` task to the job's actual cost.
-    pub(super) async fn add_taken_by_finish(&self, job: &mut Job, task: &Task) -> StepResult<()> {
+    pub(super) async fn add_finish_cost(&self, job: &mut Job, task: &Task) -> StepResult<()> {
         if let Some(cost) = &mut job.actual_cost {
             add_steps(cost, task, &self.steps_of(task).await?);
         }
@@ -56,8 +56,8 @@ impl Worker {
 
     /// Records a finished job's timings for the estimates of later builds. Errors are only logged and do not
     /// fail the job.
-    pub(super) async fn learn(&self, job: &Job) {
-        let learned = async { BuildHistory::learn(&self.store, self.catalog.commit_options()?, job).await };
+    pub(super) async fn record_build_history(&self, job: &Job) {
+        let learned = async { BuildHistory::record(&self.store, self.catalog.commit_options()?, job).await };
         if let Err(error) = learned.await {
             tracing::info!(job = job.id, %error, "failed to record the build's timings; estimates of later builds will not use them");
         }

@@ -16,7 +16,7 @@ impl Step<'_> {
     /// Validates the whole ALTER TABLE and creates its new objects. An ALTER TABLE without new objects is
     /// published in the same step.
     pub(super) async fn begin_alter(&mut self, name: &TableName, actions: &[AlterAction]) -> Result<()> {
-        let (schema, mut table) = self.known_base_table(name).await?;
+        let (schema, mut table) = self.require_base_table(name).await?;
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;
         let before = table.clone();
@@ -29,7 +29,7 @@ impl Step<'_> {
         }
         self.job.subjobs = subjobs;
         self.job.leaves_key = leaves_clustered_key(&before, &preview);
-        self.retie(&schema, &before, &mut preview).await?;
+        self.relink_foreign_keys(&schema, &before, &mut preview).await?;
         // An undo restores what the table had, and a source such as MariaDB may allow what MySQL refuses.
         if self.job.undoes().is_none() && !self.job.origin.is_replicated() {
             check_referential_actions(&before, &preview)?;
@@ -41,7 +41,7 @@ impl Step<'_> {
         for to in renamed.cloned().collect::<Vec<_>>() {
             self.check_rename(&table, &to).await?;
         }
-        self.delete_forgotten(&before, &table)?;
+        self.delete_discarded_indexes(&before, &table)?;
         self.check_planned_table(&schema, &preview)?;
         let rekeys = self.plan_row_keys(&mut table, &preview).await?;
         let adds_index = self.job.builds_indexes();
@@ -78,14 +78,14 @@ impl Step<'_> {
             (true, false) => (JobPlan::IndexBuild, SchemaState::DeleteOnly),
             (false, true) => (JobPlan::Rewrite, SchemaState::WriteOnly),
             _ if needs_validation_scan(&table) => (JobPlan::Scan, SchemaState::WriteOnly),
-            _ if adds_column || adds_members || self.job.replaces() => {
+            _ if adds_column || adds_members || self.job.replaces_objects() => {
                 (JobPlan::Prepared, SchemaState::WriteOnly)
             }
             _ => return self.publish_to(schema, table).await,
         };
         self.names.update_table(self.txn, &schema, &table).await?;
         self.job.schema_state = state;
-        self.job.follow(plan);
+        self.job.start_plan(plan);
         Ok(())
     }
 
@@ -100,7 +100,7 @@ impl Step<'_> {
         let published = publish_alter(&mut table, &subjobs);
         self.job.subjobs = subjobs;
         published?;
-        self.settle_built(&mut table)?;
+        self.set_readable_since(&mut table)?;
         let writes_rows = |s: &SubJob| matches!(&s.action, AlterAction::AddColumn { column, .. } if column.generated.stored);
         // If the job changed a column's type or added a stored generated column, snapshots older than this
         // step must not read the table. The row versions that they see may lack the new values, or may be
@@ -119,12 +119,12 @@ impl Step<'_> {
         if overwrites_new_values(&before, &table) {
             self.names.locks.need(table.id, LockMode::Write);
         }
-        if !self.job.replaces() && repeats_dropped_key(&table) {
+        if !self.job.replaces_objects() && repeats_dropped_key(&table) {
             for subjob in &mut self.job.subjobs {
                 subjob.drops_when_published |= subjob.removed_column().is_some();
             }
         }
-        if self.job.replaces() {
+        if self.job.replaces_objects() {
             while !matches!(
                 drop_step(&mut table, &self.job.subjobs)?,
                 None | Some(SchemaState::None)
@@ -133,10 +133,10 @@ impl Step<'_> {
         if clusters_key(&self.job.subjobs) {
             cluster_primary_key(&mut table)?;
         }
-        self.keep_for_undo(&schema, &before, &mut table)?;
+        self.retain_for_undo(&schema, &before, &mut table)?;
         self.update_foreign_keys(&schema, &before, &mut table).await?;
-        let alone = self.job.replaces() && !self.serve_previous_definition(&before, &mut table)?;
-        if alone {
+        let blocking = self.job.replaces_objects() && !self.serve_previous_definition(&before, &mut table)?;
+        if blocking {
             self.names.locks.need(table.id, LockMode::Write);
             let removed: Vec<_> = self
                 .job
@@ -169,7 +169,7 @@ impl Step<'_> {
         match moved {
             Some(to) => {
                 self.check_rename(&table, &to).await?;
-                let target = self.known_schema(&to.schema).await?;
+                let target = self.require_schema(&to.schema).await?;
                 let from = std::mem::replace(&mut table.name, to.table.clone());
                 self.rename_in_foreign_keys(&from, &target, &mut table).await?;
                 self.names.move_table(self.txn, &schema, &target, &table).await?;
@@ -182,8 +182,8 @@ impl Step<'_> {
             .subjobs
             .iter()
             .any(|s| s.removed_indexes().next().is_some() || s.removed_column().is_some());
-        let adds = self.job.adds();
-        if drops && !alone {
+        let adds = self.job.adds_index_or_column();
+        if drops && !blocking {
             self.job.stage = JobStage::Dropping;
             self.job.schema_state = if adds {
                 SchemaState::Public
@@ -191,7 +191,7 @@ impl Step<'_> {
                 SchemaState::WriteOnly
             };
         } else {
-            self.done(SchemaState::Public);
+            self.mark_done(SchemaState::Public);
         }
         Ok(())
     }

@@ -91,7 +91,7 @@ impl Step<'_> {
                 "{problem} while the binary log is on, because a MySQL replica could not repeat the change"
             )));
         }
-        self.keep_reverse_stream(log).await?;
+        self.maintain_reverse_stream(log).await?;
         self.warn_about_replicas();
         let published = PublishedChange {
             version: Meta::new(self.txn).read().schema_version().await? + 1,
@@ -104,7 +104,7 @@ impl Step<'_> {
     /// of the log accept them.
     fn warn_about_replicas(&mut self) {
         for (schema, table) in self.names.all_written().filter(|(_, table)| table.has_rows()) {
-            let old = previous(&self.names, *schema, table);
+            let old = previous_definition(&self.names, *schema, table);
             if let Some(problem) = table_limits::new_mysql_problem(old, table) {
                 self.job.warnings.push(JobWarning {
                     code: ilmenite_error::code::unsupported_ddl,
@@ -119,7 +119,11 @@ impl Step<'_> {
 }
 
 /// Returns the definition that `table` had before the step, which may have changed its name or its id.
-fn previous<'a>(names: &'a StepCatalog, schema: SchemaId, table: &TableInfo) -> Option<&'a TableInfo> {
+fn previous_definition<'a>(
+    names: &'a StepCatalog,
+    schema: SchemaId,
+    table: &TableInfo,
+) -> Option<&'a TableInfo> {
     let view = names.view();
     let by_name = || view.table(&view.schema_by_id(schema)?.name.lower, &table.name.lower);
     let old = view.table_by_id(table.id).or_else(by_name)?;

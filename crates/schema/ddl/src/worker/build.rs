@@ -18,7 +18,7 @@ use ilmenite_task::{Task, TaskError, TaskSpec, TaskState, TaskStatus};
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
-use super::import::{note_read, restart_with_shadow_table, restart_with_sort};
+use super::import::{record_import_totals, restart_with_shadow_table, restart_with_sort};
 use super::outcome::{StepAction, StepError, StepResult};
 use crate::job::{Job, JobStage, JobState, ObjectSweep, VerifiedIndex, hold_job, hold_prefix, sweep_key};
 
@@ -51,11 +51,11 @@ impl Worker {
         }
     }
 
-    /// Releases all of the job's garbage collection holds, except the hold on the snapshot `kept`.
-    pub(super) async fn release_holds(&self, job: &Job, kept: Option<Timestamp>) -> StepResult<()> {
-        let kept = kept.map(|snapshot| format!("{}{snapshot}", hold_prefix(job.id)));
+    /// Releases all of the job's garbage collection holds, except the hold on the snapshot `retained`.
+    pub(super) async fn release_holds(&self, job: &Job, retained: Option<Timestamp>) -> StepResult<()> {
+        let retained = retained.map(|snapshot| format!("{}{snapshot}", hold_prefix(job.id)));
         for hold in self.store.gc_holds().await? {
-            if hold_job(&hold.id) == Some(job.id) && Some(&hold.id) != kept.as_ref() {
+            if hold_job(&hold.id) == Some(job.id) && Some(&hold.id) != retained.as_ref() {
                 self.store.release_gc_hold(&hold.id).await?;
             }
         }
@@ -101,7 +101,11 @@ impl Worker {
         // node.
         let here = || Some(self.catalog.local_id().to_owned());
         let pinned_node = match local_files_of(job) {
-            Some(files) => Some(self.node_with(files).await?.unwrap_or_else(|| files.to_owned())),
+            Some(files) => Some(
+                self.current_local_id(files)
+                    .await?
+                    .unwrap_or_else(|| files.to_owned()),
+            ),
             None if job.reorg.use_cloud_storage => None,
             None => here().filter(|id| !id.is_empty()),
         };
@@ -116,7 +120,7 @@ impl Worker {
 
     /// Returns the current local id of the live node that had `local_id` earlier. A reboot changes the id and
     /// may lose the node's sort files, but the files that it imports are still there.
-    async fn node_with(&self, local_id: &str) -> StepResult<Option<String>> {
+    async fn current_local_id(&self, local_id: &str) -> StepResult<Option<String>> {
         let mut ids = self
             .catalog
             .live_nodes()
@@ -169,11 +173,11 @@ impl Worker {
         if job.reorg.round == 0 {
             return Ok(());
         }
-        let why = DdlError::Internal {
+        let reason = DdlError::Internal {
             class: ErrorClass::Cancelled,
             message: "the task was cancelled because the build is restarting".into(),
         };
-        self.stop_tasks(job, &why, term, interrupt).await?;
+        self.stop_tasks(job, &reason, term, interrupt).await?;
         self.abandon_pending(job).await
     }
 
@@ -181,9 +185,9 @@ impl Worker {
     pub(super) async fn job_tasks(&self, job: &Job) -> StepResult<Vec<TaskStatus>> {
         let mut tasks = Vec::new();
         for round in 0..=job.reorg.round {
-            let mut of_round = job.clone();
-            of_round.reorg.round = round;
-            for key in of_round.task_keys() {
+            let mut round_job = job.clone();
+            round_job.reorg.round = round;
+            for key in round_job.task_keys() {
                 tasks.extend(self.tasks.get_by_key(&key).await.map_err(DdlError::from)?);
             }
         }
@@ -191,12 +195,12 @@ impl Worker {
     }
 
     /// Cancels the job's tasks and waits until none of their subtasks is running on any node. The tasks
-    /// record the error `why`. If the job then fails to store that error in its own record, it finds the same
-    /// error when it next checks its tasks.
+    /// record the error `reason`. If the job then fails to store that error in its own record, it finds the
+    /// same error when it next checks its tasks.
     pub(super) async fn stop_tasks(
         &self,
         job: &Job,
-        why: &DdlError,
+        reason: &DdlError,
         term: &OwnerTerm,
         interrupt: &CancellationToken,
     ) -> StepResult<()> {
@@ -205,8 +209,8 @@ impl Worker {
         }
         for status in self.job_tasks(job).await? {
             if !status.task.state.is_final() {
-                let why = TaskError::from(why.clone());
-                self.tasks.cancel(status.task.id, why, term).await?;
+                let reason = TaskError::from(reason.clone());
+                self.tasks.cancel(status.task.id, reason, term).await?;
             }
             let mut id = Some(status.task.id);
             while let Some(task) = id {
@@ -295,7 +299,7 @@ impl Worker {
     }
 
     /// Completes when the node to which the task is pinned has left the cluster or lost its lease.
-    async fn its_node_is_gone(&self, key: &str) -> StepResult<()> {
+    async fn pinned_node_is_gone(&self, key: &str) -> StepResult<()> {
         loop {
             tokio::time::sleep(NODE_POLL_INTERVAL).await;
             let status = self.tasks.get_by_key(key).await?;
@@ -321,14 +325,14 @@ impl Worker {
         let watched = tokio::select! {
             biased;
             watched = self.watch_task(next, &key, term, interrupt) => Some(watched),
-            gone = self.its_node_is_gone(&key) => {
+            gone = self.pinned_node_is_gone(&key) => {
                 gone?;
                 None
             }
         };
         let Some(watched) = watched else {
             if let Some(files) = local_files_of(next)
-                && self.node_with(files).await?.is_none()
+                && self.current_local_id(files).await?.is_none()
             {
                 let reason = "the node that has the files on its local disk has left the cluster";
                 return Err(StepError::Final(Error::import_cannot_read(reason).into()));
@@ -348,10 +352,10 @@ impl Worker {
             Ok(Some(task)) => task,
             Ok(None) => return Ok(StepAction::JobOnly),
             // The `RowSource` returns this error for rows that cannot be imported in place.
-            Err(StepError::Final(why))
-                if next.imports_in_place() && why.code() == code::import_precheck_failed =>
+            Err(StepError::Final(failure))
+                if next.imports_in_place() && failure.code() == code::import_precheck_failed =>
             {
-                restart_with_shadow_table(next, &why.to_string());
+                restart_with_shadow_table(next, &failure.to_string());
                 return Ok(StepAction::JobOnly);
             }
             Err(error) => return Err(error),
@@ -360,7 +364,7 @@ impl Worker {
         let totals = BackfillTotals::read(&self.tasks.reader(&task), &task, &meta).await;
         let totals = totals.map_err(job_error)?;
         next.row_count = totals.rows;
-        note_read(next, &totals)?;
+        record_import_totals(next, &totals)?;
         let mut ingested = 0;
         for index in &totals.indexes {
             let (id, read, written) = (index.id, index.read, index.ingested);
@@ -374,19 +378,19 @@ impl Worker {
                 return Err(DdlError::Inconsistent { table, index, detail }.into());
             }
         }
-        self.keep_distinct(&meta, &totals).await;
+        self.store_distinct_counts(&meta, &totals).await;
         next.reorg.ingested = ingested;
         // The build's actual cost is not measured for an empty table, because it would be useless for later
         // estimates and measuring it would delay the client.
         if meta.import.is_none() && totals.read_subtasks > 0 {
-            next.actual_cost = Some(self.taken_by_backfill(&meta, &task, &totals).await?);
+            next.actual_cost = Some(self.backfill_cost(&meta, &task, &totals).await?);
         }
         Ok(StepAction::after_task(next))
     }
 
     /// Stores the distinct value counts of the new indexes as statistics. Errors are only logged, because
     /// missing statistics must not fail the job.
-    async fn keep_distinct(&self, meta: &BuildMeta, totals: &BackfillTotals) {
+    async fn store_distinct_counts(&self, meta: &BuildMeta, totals: &BackfillTotals) {
         for counted in &totals.indexes {
             let Some(index) = meta.table.index_by_id(counted.id) else {
                 continue;
@@ -401,8 +405,8 @@ impl Worker {
                 continue;
             }
             let (rows, options) = (totals.rows, CommitOptions::default());
-            let kept = ilmenite_stats::add_index(&self.store, meta.table.id, rows, &known, options).await;
-            if let Err(error) = kept {
+            let stored = ilmenite_stats::add_index(&self.store, meta.table.id, rows, &known, options).await;
+            if let Err(error) = stored {
                 tracing::warn!(job = meta.job_id, %error, "failed to store the statistics of a new index; the index will be published without them");
             }
         }
@@ -449,7 +453,7 @@ impl Worker {
                     hash: format!("{:032x}", index.sum),
                 }));
         }
-        self.add_taken_by_finish(next, &task).await?;
+        self.add_finish_cost(next, &task).await?;
         Ok(StepAction::after_task(next))
     }
 

@@ -20,7 +20,7 @@ const SCRUB_INTERVAL: Duration = Duration::from_secs(600);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// Limits the time spent scanning for dropped tables, indexes and columns whose undo window has expired.
 /// After each scan, the next is delayed by this multiple of the scan's duration.
-const KEPT_REST: u32 = 200;
+const RETENTION_PAUSE_FACTOR: u32 = 200;
 const HOLDS_INTERVAL: Duration = Duration::from_secs(30);
 /// The interval between full listings of the ranges to delete, which find ranges whose notification was
 /// missed. A listing scans the tombstones of all recent jobs, so it is too expensive to run after each job.
@@ -45,7 +45,7 @@ impl Worker {
             if let Some(term) = self.catalog.owner_term() {
                 let due = listed
                     .as_ref()
-                    .is_none_or(|(of, at)| *of != term || at.elapsed() > RANGES_INTERVAL);
+                    .is_none_or(|(last_term, at)| *last_term != term || at.elapsed() > RANGES_INTERVAL);
                 if due {
                     match self.list_ranges().await {
                         Ok(()) => listed = Some((term.clone(), tokio::time::Instant::now())),
@@ -59,7 +59,7 @@ impl Worker {
                 }
                 let due = scrubbed
                     .as_ref()
-                    .is_none_or(|(of, at)| *of != term || at.elapsed() > SCRUB_INTERVAL);
+                    .is_none_or(|(last_term, at)| *last_term != term || at.elapsed() > SCRUB_INTERVAL);
                 if due {
                     match self.scrub().await {
                         Ok(()) => scrubbed = Some((term, tokio::time::Instant::now())),
@@ -84,21 +84,21 @@ impl Worker {
     pub(crate) async fn run_sweeper(self: std::sync::Arc<Self>) {
         let mut holds_at: Option<tokio::time::Instant> = None;
         let mut short_since = None;
-        let mut kept_due = tokio::time::Instant::now();
+        let mut retention_due = tokio::time::Instant::now();
         loop {
             if self.catalog.owner_term().is_some() {
                 if let Err(error) = self.sweep().await {
                     tracing::warn!(%error, "failed to check object storage for leftovers of finished tasks; retrying later");
                 }
                 let began = tokio::time::Instant::now();
-                if began >= kept_due {
+                if began >= retention_due {
                     if let Err(error) = self.release_retained(&mut short_since).await {
                         tracing::warn!(%error, "failed to delete dropped tables, indexes or columns that no longer need to be \
                              retained for an undo; retrying later");
                     }
                     // The scan is rate-limited because it reads every dropped table that is retained for
                     // recovery, and thousands of tables can be dropped in a day.
-                    kept_due = tokio::time::Instant::now() + began.elapsed() * KEPT_REST;
+                    retention_due = tokio::time::Instant::now() + began.elapsed() * RETENTION_PAUSE_FACTOR;
                 }
                 if holds_at.is_none_or(|at| at.elapsed() > HOLDS_INTERVAL) {
                     match self.release_orphaned_holds().await {
@@ -147,7 +147,7 @@ impl Worker {
                 }
             }
             self.rows
-                .swept(stored, stored.value.looked(now_ms).as_ref())
+                .record_sweep(stored, stored.value.after_pass(now_ms).as_ref())
                 .await?;
         }
         Ok(())
@@ -176,11 +176,11 @@ impl Worker {
         for id in ids {
             // The id is removed before its ranges are read, so that a concurrent notification is not lost.
             self.to_reap.lock().remove(&id);
-            let all_gone = self.delete_ranges_of(id).await;
-            if !matches!(all_gone, Ok(true)) {
+            let all_deleted = self.delete_ranges_of(id).await;
+            if !matches!(all_deleted, Ok(true)) {
                 self.to_reap.lock().insert(id);
             }
-            all_gone?;
+            all_deleted?;
         }
         Ok(())
     }
@@ -205,9 +205,9 @@ impl Worker {
             let Some(first) = due.first() else {
                 continue;
             };
-            let of_keys = due.iter().map(|stored| stored.value.range.clone()).collect();
-            self.store.delete_ranges(of_keys).await?;
-            self.rows.ranges_deleted(&due).await?;
+            let key_ranges = due.iter().map(|stored| stored.value.range.clone()).collect();
+            self.store.delete_ranges(key_ranges).await?;
+            self.rows.remove_deleted_ranges(&due).await?;
             tracing::info!(
                 job = id,
                 ranges = due.len(),
@@ -228,11 +228,11 @@ impl Worker {
         // shadow table before that table appears in this node's schema.
         let live = self.rows.jobs().await?;
         let shadow_tables = live.iter().filter_map(|job| job.value.shadow_table.as_ref());
-        let mut coming: Vec<i64> = shadow_tables.map(|shadow_table| shadow_table.id).collect();
-        coming.extend(live.iter().map(|job| job.value.table_id));
-        let is_there =
-            |table: i64| coming.contains(&table) || self.catalog.view().table_by_id(table).is_some();
-        ilmenite_stats::remove_orphans(&self.store, is_there).await?;
+        let mut pending_tables: Vec<i64> = shadow_tables.map(|shadow_table| shadow_table.id).collect();
+        pending_tables.extend(live.iter().map(|job| job.value.table_id));
+        let exists =
+            |table: i64| pending_tables.contains(&table) || self.catalog.view().table_by_id(table).is_some();
+        ilmenite_stats::remove_orphans(&self.store, exists).await?;
         self.delete_unused_models().await?;
         let notes = self.noted_indexes().await?;
         let jobs = self.rows.jobs().await?;
@@ -265,15 +265,15 @@ impl Worker {
     /// job's hold is never mistaken for an orphan.
     async fn release_orphaned_holds(&self) -> Result<()> {
         let holds = self.store.gc_holds().await?;
-        let of_jobs: Vec<_> = holds
+        let job_holds: Vec<_> = holds
             .iter()
             .filter_map(|hold| Some((hold, hold_job(&hold.id)?)))
             .collect();
-        if of_jobs.is_empty() {
+        if job_holds.is_empty() {
             return Ok(());
         }
         let jobs = self.rows.jobs().await?;
-        for (hold, job) in of_jobs {
+        for (hold, job) in job_holds {
             if !jobs.iter().any(|live| live.value.id == job) {
                 self.store.release_gc_hold(&hold.id).await?;
                 tracing::info!(
@@ -329,12 +329,12 @@ impl Worker {
                 )
             })?;
             found.push(owner);
-            let of_index = note_range(owner.0, owner.1);
-            if of_index.end.is_empty() {
+            let index_notes = note_range(owner.0, owner.1);
+            if index_notes.end.is_empty() {
                 return Ok(found);
             }
             rest = KeyRange {
-                start: of_index.end,
+                start: index_notes.end,
                 end: rest.end,
             };
         }

@@ -16,7 +16,7 @@ use crate::job::{EventKind, Job, JobStage, JobState};
 
 /// The retry policy for a step whose transaction conflicts with another. The step counts as failed only after
 /// these retries.
-const CONFLICT: RetryPolicy = RetryPolicy {
+const STEP_CONFLICT_RETRY: RetryPolicy = RetryPolicy {
     max_attempts: 20,
     max_elapsed: Duration::from_secs(60),
     base_delay: Duration::from_millis(1),
@@ -25,7 +25,7 @@ const CONFLICT: RetryPolicy = RetryPolicy {
 
 /// The longest wait for another job's step. Steps take turns only to avoid conflicts in the store, so one
 /// that hangs need not delay the others further.
-const TURN_TIMEOUT: Duration = Duration::from_secs(5);
+const VERSION_LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Worker {
     /// Commits one step, which performs the action, updates the job's row and bumps the schema version in one
@@ -37,7 +37,7 @@ impl Worker {
         term: &OwnerTerm,
         action: StepAction,
     ) -> StepResult<Job> {
-        let mut attempts = CONFLICT.begin();
+        let mut attempts = STEP_CONFLICT_RETRY.begin();
         loop {
             match self.try_write(stored, next.clone(), term, action).await {
                 Err(StepError::Failed(error)) if error.class() == ErrorClass::Transient => {
@@ -58,10 +58,10 @@ impl Worker {
         action: StepAction,
     ) -> StepResult<Job> {
         crate::failpoint("ddl::step::before")?;
-        let _turn = match action {
+        let _version_lock = match action {
             // Statements are waiting for this step.
             StepAction::Unlock => None,
-            _ => tokio::time::timeout(TURN_TIMEOUT, self.version_lock.lock())
+            _ => tokio::time::timeout(VERSION_LOCK_TIMEOUT, self.version_lock.lock())
                 .await
                 .ok(),
         };
@@ -71,7 +71,7 @@ impl Worker {
         ) {
             self.take_snapshot(&mut job).await?;
         }
-        let (unchanged, gone) = (job.clone(), job.delete_ranges);
+        let (unchanged, deleted_ranges) = (job.clone(), job.delete_ranges);
         let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
         let mut step = Step::new(&mut txn, StepCatalog::new(&self.catalog, &job), &mut job);
         if let (StepAction::Begin, DdlStatement::UnlockTables { session, .. }) =
@@ -82,7 +82,7 @@ impl Worker {
         let table = step.perform(action).await?;
         let needed = step.missing_locks(action);
         if needed.is_empty() {
-            step.settle_locks(action).await?;
+            step.release_step_locks(action).await?;
             step.note_for_binary_log(action).await?;
         } else {
             // The step is discarded, and repeated under the locks. An invalid statement has failed by now, so
@@ -99,12 +99,12 @@ impl Worker {
             // The job need not wait for a schema version that restores the schema from before the job. It
             // does wait if that version only releases locks, because other sessions stay blocked until their
             // nodes load it.
-            let is_as_before = match job.statement.imports() {
+            let restores_schema = match job.statement.imports() {
                 true => job.state == JobState::RollbackDone,
-                false => action == StepAction::RollBackAtOnce && gone == 0,
+                false => action == StepAction::RollBackImmediately && deleted_ranges == 0,
             };
-            job.skip_wait = is_as_before && !job.changed_tables.is_empty();
-        } else if action == StepAction::RollBackAtOnce && stored.value.stage == JobStage::Locked {
+            job.skip_wait = restores_schema && !job.changed_tables.is_empty();
+        } else if action == StepAction::RollBackImmediately && stored.value.stage == JobStage::Locked {
             // The job was between two lock attempts, and no longer waits for the tables' transactions.
             job.changed_tables.clear();
         }

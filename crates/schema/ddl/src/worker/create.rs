@@ -28,19 +28,19 @@ impl Step<'_> {
         mut table: TableInfo,
         if_not_exists: bool,
     ) -> Result<()> {
-        let schema = self.known_schema(&name.schema).await?;
+        let schema = self.require_schema(&name.schema).await?;
         if let Some(existing) = self.names.table(self.txn, &schema, &name.table).await? {
             self.job.schema_id = schema.id;
             self.job.table_id = existing.id;
             let error = DdlError::TableExists {
                 name: name.table.original.clone(),
             };
-            return self.note_or_fail(if_not_exists, error);
+            return self.warn_or_fail(if_not_exists, error);
         }
         self.job
             .warnings
             .extend(index_warnings(&schema.name, &table, |_| true));
-        self.names.number(self.txn, &mut table).await?;
+        self.names.assign_ids(self.txn, &mut table).await?;
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;
         if self.has_parent_tables(&schema, &table).await? {
@@ -50,24 +50,24 @@ impl Step<'_> {
             self.link_new_table(&schema, &mut table).await?;
             self.names.create_table(self.txn, &schema, &table).await?;
             self.job.schema_state = SchemaState::WriteOnly;
-            self.job.follow(JobPlan::Prepared);
+            self.job.start_plan(JobPlan::Prepared);
             return Ok(());
         }
         self.link_new_table(&schema, &mut table).await?;
         self.names.create_table(self.txn, &schema, &table).await?;
-        self.done(SchemaState::Public);
+        self.mark_done(SchemaState::Public);
         Ok(())
     }
 
     /// Truncates a table by replacing it with an empty table that has the same definition and new ids.
     pub(super) async fn truncate_table(&mut self, table: &TableName) -> Result<()> {
-        let (schema, old) = self.known_table(table).await?;
+        let (schema, old) = self.require_table(table).await?;
         if old.kind() != "BASE TABLE" {
             return Err(unknown_table(table));
         }
         self.check_truncate(&old).await?;
         let mut new = old.clone();
-        self.names.number(self.txn, &mut new).await?;
+        self.names.assign_ids(self.txn, &mut new).await?;
         new.auto_inc_id = 0;
         new.retained_indexes.clear();
         self.end_undo_windows(&mut new, "truncated");
@@ -79,14 +79,14 @@ impl Step<'_> {
         }
         self.job.schema_id = schema.id;
         self.delete_table(&schema, &old).await?;
-        self.names.locks.table_gone(old.id, Some(new.id));
+        self.names.locks.record_removed_table(old.id, Some(new.id));
         // The foreign key links can be switched to the new table in this step. Transactions that write to a
         // related table also use the truncated table, so the job has already waited for them.
         self.update_foreign_keys(&schema, &old, &mut new).await?;
-        self.adopt(&schema, &mut new).await?;
+        self.link_unresolved_children(&schema, &mut new).await?;
         self.names.create_table(self.txn, &schema, &new).await?;
         self.job.table_id = new.id;
-        self.done(SchemaState::Public);
+        self.mark_done(SchemaState::Public);
         Ok(())
     }
 

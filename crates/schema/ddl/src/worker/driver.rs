@@ -19,14 +19,14 @@ use crate::job::{
 };
 
 /// The delay before rereading a job's row that was changed concurrently.
-const LOST_PAUSE: Duration = Duration::from_millis(5);
+const CONFLICT_PAUSE: Duration = Duration::from_millis(5);
 /// The time that an interrupted step has to notice the interrupt, before it is abandoned.
 const INTERRUPT_GRACE: Duration = Duration::from_secs(3);
 
 impl Worker {
-    /// Runs a job's steps until the job finishes or pauses, or the owner's term ends. `untouched` means that
-    /// the job bypassed the queue order, only to be paused or cancelled before its first step.
-    pub(super) async fn drive(&self, id: JobId, term: OwnerTerm, live: &RunningJob, untouched: bool) {
+    /// Runs a job's steps until the job finishes or pauses, or the owner's term ends. `is_unstarted` means
+    /// that the job bypassed the queue order, only to be paused or cancelled before its first step.
+    pub(super) async fn drive(&self, id: JobId, term: OwnerTerm, live: &RunningJob, is_unstarted: bool) {
         let mut waits = WaitHistory::default();
         let mut failures = StepFailures::default();
         loop {
@@ -46,7 +46,7 @@ impl Worker {
             };
             let job = &stored.value;
             live.status.lock().seen = job.state;
-            if untouched
+            if is_unstarted
                 && job.stage == JobStage::Begin
                 && !matches!(job.state, JobState::Cancelling | JobState::Pausing)
             {
@@ -54,19 +54,19 @@ impl Worker {
                 return;
             }
             let round = self.round(&stored, &term, live, &mut waits, &interrupt);
-            match unless_stuck(&interrupt, round).await {
+            match abandon_if_stuck(&interrupt, round).await {
                 Ok(DriverControl::Next) => failures = StepFailures::default(),
                 Ok(DriverControl::End) => return,
                 Err(StepError::Interrupted) => {}
                 // If recording the lock wait timeout in the job fails, the next iteration waits for the
                 // blocking transactions again.
-                Err(StepError::Outlasted) => drop(self.outlasted(&stored, &term).await),
+                Err(StepError::Outlasted) => drop(self.handle_lock_wait_timeout(&stored, &term).await),
                 // The row was changed concurrently or the owner's term is ending, so there is no need to
                 // retry immediately.
-                Err(StepError::Lost) => tokio::time::sleep(LOST_PAUSE).await,
+                Err(StepError::Lost) => tokio::time::sleep(CONFLICT_PAUSE).await,
                 Err(StepError::Failed(error)) => {
                     if !self
-                        .failed(&stored, &term, error, &mut failures, &interrupt)
+                        .handle_step_error(&stored, &term, error, &mut failures, &interrupt)
                         .await
                     {
                         return;
@@ -152,7 +152,7 @@ impl Worker {
                 self.finish(stored, term).await?;
                 return Ok(DriverControl::End);
             }
-            stage => StepAction::of(stage),
+            stage => StepAction::for_stage(stage),
         };
         self.prepare(&mut next, action, term, live, interrupt).await?;
         self.write(stored, next, term, action).await?;
@@ -179,7 +179,7 @@ impl Worker {
             self.stop_tasks(&next, &DdlError::JobCancelled, term, interrupt)
                 .await?;
         }
-        self.write(stored, next, term, StepAction::RollBackAtOnce)
+        self.write(stored, next, term, StepAction::RollBackImmediately)
             .await
             .map(drop)
     }
@@ -208,7 +208,7 @@ impl Worker {
                 self.wait_for_earlier(job, live, interrupt).await?
             }
             StepAction::StartBuild => {
-                let estimate = self.estimator().estimate_of_build(job).await;
+                let estimate = self.estimator().estimate_starting_build(job).await;
                 job.estimated = estimate.as_ref().map(|estimate| estimate.cost);
                 job.layout = estimate.and_then(|estimate| estimate.layout);
             }
@@ -217,8 +217,8 @@ impl Worker {
             StepAction::Postpone => self.release_holds(job, None).await?,
             StepAction::Drop => job.row_count += self.clear_partitions(job, interrupt).await?,
             StepAction::RollBack => {
-                let why = job.error.as_ref().unwrap_or(&DdlError::JobCancelled);
-                self.stop_tasks(job, why, term, interrupt).await?;
+                let reason = job.error.as_ref().unwrap_or(&DdlError::JobCancelled);
+                self.stop_tasks(job, reason, term, interrupt).await?;
             }
             _ => {}
         }
@@ -233,9 +233,9 @@ impl Worker {
             job.state = JobState::Synced;
         }
         job.retry = None;
-        if let Some(taken) = &mut job.actual_cost {
+        if let Some(actual) = &mut job.actual_cost {
             let millis = job.end_ts.millis().saturating_sub(job.real_start_ts.millis());
-            taken.seconds = millis as f64 / 1000.0;
+            actual.seconds = millis as f64 / 1000.0;
         }
         if job.is_reorg() {
             self.abandon_pending(&job).await?;
@@ -260,7 +260,7 @@ impl Worker {
         txn.delete(job_key(job.id), Check::None)?;
         txn.put(history_key(job.id), encode(&job)?, Check::None)?;
         self.commit(txn, stored, term).await?;
-        self.learn(&job).await;
+        self.record_build_history(&job).await;
         tracing::info!(
             job = job.id,
             kind = job.kind.as_str(),
@@ -275,8 +275,8 @@ impl Worker {
     async fn pause(&self, stored: &StoredMetadataRow<Job>, term: &OwnerTerm) -> StepResult<()> {
         for status in self.job_tasks(&stored.value).await? {
             if !status.task.state.is_final() && status.task.state != TaskState::Paused {
-                let why = TaskError::new(ErrorClass::Cancelled, "the job was paused");
-                match self.tasks.pause(status.task.id, why, term).await {
+                let reason = TaskError::new(ErrorClass::Cancelled, "the job was paused");
+                match self.tasks.pause(status.task.id, reason, term).await {
                     Ok(()) => {}
                     // The task is already failing. The failure takes precedence over the pause, so the job
                     // continues to its rollback.
@@ -306,7 +306,7 @@ impl Worker {
     /// Entries that were already ingested are harmless, because the next snapshot is newer than all of them.
     async fn release_snapshot(&self, stored: &StoredMetadataRow<Job>, term: &OwnerTerm) -> StepResult<()> {
         let job = &stored.value;
-        if !self.pause_is_over(job, self.store.timestamp().await?) {
+        if !self.pause_has_expired(job, self.store.timestamp().await?) {
             return Ok(());
         }
         let mut next = job.clone();
@@ -325,18 +325,18 @@ impl Worker {
             "paused for too long to retain the build's snapshot; the build will restart from the beginning \
              when resumed"
                 .into();
-        let given_up = self.write(stored, next, term, StepAction::JobOnly).await?;
+        let restarted = self.write(stored, next, term, StepAction::JobOnly).await?;
         // Stop the tasks and release the snapshot only after the job's record is updated. If the job is
         // resumed concurrently, that update fails, and the job still needs both. If this cleanup is
         // interrupted, the restarted build completes it.
-        self.stop_earlier_rounds(&given_up, term, &self.stop).await?;
-        self.release_holds(&given_up, None).await
+        self.stop_earlier_rounds(&restarted, term, &self.stop).await?;
+        self.release_holds(&restarted, None).await
     }
 }
 
 /// Abandons `work` if it outlives an interrupt, for example because a call to the store hangs. That is as safe
 /// as a crash of the node, because a step commits only if the job's row is unchanged.
-async fn unless_stuck<T>(
+async fn abandon_if_stuck<T>(
     interrupt: &CancellationToken,
     work: impl Future<Output = StepResult<T>>,
 ) -> StepResult<T> {

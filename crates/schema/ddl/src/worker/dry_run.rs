@@ -45,8 +45,8 @@ pub(crate) async fn dry_run(
     let id = Meta::new(txn).alloc_global_ids(1).await?;
     let (statement, settings) = (request.statement.clone(), &request.settings);
     let mut job = Job::new(id, statement, String::new(), settings, txn.start_ts());
-    job.involve_relatives(view);
-    let mut step = Step::dry(txn, StepCatalog::over(view.clone(), &job), &mut job);
+    job.involve_related_tables(view);
+    let mut step = Step::for_dry_run(txn, StepCatalog::with_view(view.clone(), &job), &mut job);
     let run = step.simulate().await?;
     step.finish().await?;
     Ok(run)
@@ -57,7 +57,7 @@ impl Step<'_> {
     pub(super) async fn simulate(&mut self) -> Result<DryRun> {
         let (mut locks, mut table, mut schema_versions, mut is_postponed) = (Vec::new(), None, 0, false);
         while self.job.stage != JobStage::Finish {
-            let (action, writes) = (StepAction::of(self.job.stage), self.names.writes());
+            let (action, writes) = (StepAction::for_stage(self.job.stage), self.names.writes());
             if matches!(action, StepAction::JobOnly | StepAction::Postpone) {
                 is_postponed |= action == StepAction::Postpone;
                 self.job.advance();
@@ -68,7 +68,7 @@ impl Step<'_> {
             locks.extend(self.missing_locks(action));
             schema_versions += u32::from(action == StepAction::Begin || self.names.writes() > writes);
             if action == StepAction::Begin && self.job.plan.work() != ChangeWorkKind::Schema {
-                table = Some(self.own_table().await?.1);
+                table = Some(self.job_table().await?.1);
             }
         }
         Ok(DryRun {
@@ -92,15 +92,15 @@ pub(crate) async fn dry_run_import(
     let mut txn = Transaction::begin(store, TxnMode::Optimistic).await?;
     let (settings, ts) = (&request.settings, txn.start_ts());
     let mut job = Job::new(0, request.statement.clone(), String::new(), settings, ts);
-    job.involve_relatives(&catalog.view());
+    job.involve_related_tables(&catalog.view());
     if let Some(import) = job.statement.import_mut() {
         import.state.needs_shadow_table = needs_shadow_table;
     }
     let names = StepCatalog::new(catalog, &job);
-    let mut step = Step::dry(&mut txn, names, &mut job);
+    let mut step = Step::for_dry_run(&mut txn, names, &mut job);
     step.begin().await?;
-    let table = step.own_table().await?.1;
-    let with_rows = step.with_rows(&table).await?;
+    let table = step.job_table().await?.1;
+    let with_rows = step.nonempty_ids(&table).await?;
     let import = job.statement.as_import()?;
     check_replacing(import, &table, &with_rows)?;
     let snapshot = (!with_rows.is_empty()).then_some(ts);

@@ -33,13 +33,13 @@ impl Step<'_> {
         else {
             return Err(DdlError::bug("expected an EXCHANGE PARTITION statement"));
         };
-        let partitioned = self.known_base_table(&table).await?;
+        let partitioned = self.require_base_table(&table).await?;
         let partitioning = partitioned
             .1
             .partition
             .as_ref()
             .ok_or_else(Error::not_partitioned)?;
-        let other = self.known_base_table(&with).await?;
+        let other = self.require_base_table(&with).await?;
         if partitioned.1.id == other.1.id {
             return Err(Error::not_unique_table(&with.table).into());
         }
@@ -79,7 +79,7 @@ impl Step<'_> {
             self.names.update_table(self.txn, &schema, &table).await?;
         }
         self.job.schema_state = SchemaState::WriteOnly;
-        self.job.follow(plan);
+        self.job.start_plan(plan);
         self.names.update_table(self.txn, &other_schema, &other).await
     }
 

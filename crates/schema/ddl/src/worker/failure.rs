@@ -18,13 +18,13 @@ use crate::job::{Job, JobStage, JobState, Rollback};
 
 /// The backoff for a job row that cannot be read or written. It is unlimited, because the job cannot end
 /// until its row is accessible.
-const UNREADABLE: RetryPolicy =
+const JOB_ROW_RETRY: RetryPolicy =
     RetryPolicy::endless(Duration::from_millis(200), Duration::from_millis(12_800));
 
 impl Worker {
     /// Handles a step's error by scheduling a retry or failing the job. Returns `false` if the driver should
     /// exit.
-    pub(super) async fn failed(
+    pub(super) async fn handle_step_error(
         &self,
         stored: &StoredMetadataRow<Job>,
         term: &OwnerTerm,
@@ -63,7 +63,7 @@ impl Worker {
     /// Handles transactions that have blocked the job for longer than `lock_wait_timeout`. A reversible job
     /// is cancelled. A job that is irreversible or already rolling back continues in the background, and its
     /// outcome is reported to the client immediately.
-    pub(super) async fn outlasted(
+    pub(super) async fn handle_lock_wait_timeout(
         &self,
         stored: &StoredMetadataRow<Job>,
         term: &OwnerTerm,
@@ -128,7 +128,7 @@ impl Worker {
         // An error during a cancellation is reported as the cancellation, because the job rolls back as the
         // user requested.
         let cancelled = next.state == JobState::Cancelling;
-        let why = next
+        let reason = next
             .error
             .get_or_insert(if cancelled { DdlError::JobCancelled } else { error })
             .clone();
@@ -138,9 +138,9 @@ impl Worker {
             next.stage = JobStage::Finish;
             StepAction::JobOnly
         } else if next.stage == JobStage::Locked {
-            StepAction::RollBackAtOnce
+            StepAction::RollBackImmediately
         } else {
-            self.stop_tasks(&stored.value, &why, term, &self.stop).await?;
+            self.stop_tasks(&stored.value, &reason, term, &self.stop).await?;
             next.conflicts = self.collect_conflicts(&stored.value).await;
             StepAction::BeginRollback
         };
@@ -157,11 +157,11 @@ impl Worker {
     ) -> Option<RetryStatus> {
         let now_ms = failures.now_ms();
         failures.now_ms = now_ms;
-        let mut shown = TaskError::new(error.class(), error.to_string());
+        let mut retry_error = TaskError::new(error.class(), error.to_string());
         if endless {
-            shown.class = ErrorClass::Transient;
+            retry_error.class = ErrorClass::Transient;
         }
-        let mut status = match next_retry(&self.retry, failures.last.as_ref(), &shown, now_ms) {
+        let mut status = match next_retry(&self.retry, failures.last.as_ref(), &retry_error, now_ms) {
             Some(status) => status,
             None if endless => {
                 // The retry limits are exhausted, so retries continue at the maximum delay.
@@ -171,7 +171,7 @@ impl Worker {
                     .map_or((1, now_ms), |l| (l.attempts + 1, l.since_ms));
                 let next_try_ms = now_ms + self.retry.max_delay.as_millis() as u64;
                 RetryStatus {
-                    error: shown,
+                    error: retry_error,
                     attempts,
                     since_ms,
                     next_try_ms,
@@ -194,7 +194,7 @@ impl Worker {
     ) -> bool {
         tracing::warn!(%error, "failed to read or write the stored record of a DDL job; retrying");
         failures.unreadable += 1;
-        let delay = UNREADABLE.delay(failures.unreadable);
+        let delay = JOB_ROW_RETRY.delay(failures.unreadable);
         tokio::select! {
             biased;
             _ = self.stop.cancelled() => false,
@@ -204,7 +204,7 @@ impl Worker {
     }
 
     /// Handles a panic in a step by failing the job with an internal error. Other jobs are unaffected.
-    pub(super) async fn panicked(&self, id: JobId, term: &OwnerTerm, panic: Box<dyn Any + Send>) {
+    pub(super) async fn handle_panic(&self, id: JobId, term: &OwnerTerm, panic: Box<dyn Any + Send>) {
         let text = panic
             .downcast_ref::<&str>()
             .map(|s| (*s).to_owned())

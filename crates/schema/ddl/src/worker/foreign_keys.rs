@@ -19,15 +19,18 @@ impl Step<'_> {
     /// transactions that delete from those parent tables must know about the new table before it can have
     /// rows.
     pub(super) async fn has_parent_tables(&mut self, schema: &SchemaInfo, table: &TableInfo) -> Result<bool> {
-        let relatives = self.retie(schema, &untied(table), &mut table.clone()).await?;
+        let relatives = self
+            .relink_foreign_keys(schema, &without_foreign_keys(table), &mut table.clone())
+            .await?;
         Ok(!relatives.is_empty())
     }
 
     /// Links a new table's foreign keys to their parent tables, and links unresolved foreign keys that
     /// reference its name to the new table.
     pub(super) async fn link_new_table(&mut self, schema: &SchemaInfo, table: &mut TableInfo) -> Result<()> {
-        self.update_foreign_keys(schema, &untied(table), table).await?;
-        self.adopt(schema, table).await
+        self.update_foreign_keys(schema, &without_foreign_keys(table), table)
+            .await?;
+        self.link_unresolved_children(schema, table).await
     }
 
     /// Replaces `old` with `new`, which is the same table under new ids. Foreign keys from and to the table
@@ -48,12 +51,12 @@ impl Step<'_> {
         for key in &mut new.foreign_keys.own {
             key.parent = None;
         }
-        self.untie(old).await?;
+        self.unlink_foreign_keys(old).await?;
         self.delete_tables(old.ids_in_keys())?;
         self.names.drop_table(self.txn, schema, old).await?;
-        self.names.locks.table_gone(old.id, Some(new.id));
+        self.names.locks.record_removed_table(old.id, Some(new.id));
         self.update_foreign_keys(schema, old, new).await?;
-        self.adopt(schema, new).await?;
+        self.link_unresolved_children(schema, new).await?;
         self.names.create_table(self.txn, schema, new).await?;
         self.job.table_id = new.id;
         Ok(())
@@ -67,7 +70,7 @@ impl Step<'_> {
         before: &TableInfo,
         table: &mut TableInfo,
     ) -> Result<()> {
-        let relatives = self.retie(schema, before, table).await?;
+        let relatives = self.relink_foreign_keys(schema, before, table).await?;
         for (schema, relative) in &relatives {
             self.names.update_table(self.txn, schema, relative).await?;
         }
@@ -128,8 +131,12 @@ impl Step<'_> {
     }
 
     /// Links the table to the foreign keys that reference its name but have had no parent table so far.
-    pub(super) async fn adopt(&mut self, schema: &SchemaInfo, table: &mut TableInfo) -> Result<()> {
-        for id in self.names.waiting_for(&schema.name, &table.name) {
+    pub(super) async fn link_unresolved_children(
+        &mut self,
+        schema: &SchemaInfo,
+        table: &mut TableInfo,
+    ) -> Result<()> {
+        for id in self.names.tables_referencing(&schema.name, &table.name) {
             if id == table.id {
                 // The table has just been given the name that one of its own unresolved foreign keys
                 // references.
@@ -144,21 +151,24 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Fails if a table that is not being dropped references one of the tables in `going`, unless
+    /// Fails if a table that is not being dropped references one of the tables in `dropped`, unless
     /// `foreign_key_checks` is off.
-    pub(super) async fn check_unreferenced(&mut self, going: &[RelatedTable]) -> Result<()> {
+    pub(super) async fn check_unreferenced(&mut self, dropped: &[RelatedTable]) -> Result<()> {
         if self.job.loose_foreign_keys {
             return Ok(());
         }
-        let goes = |id: TableId| going.iter().any(|(_, table)| table.id == id);
-        for (_, table) in going {
-            for referral in &table.foreign_keys.referred_by {
-                if goes(referral.child.table) {
+        let is_dropped = |id: TableId| dropped.iter().any(|(_, table)| table.id == id);
+        for (_, table) in dropped {
+            for back_reference in &table.foreign_keys.referred_by {
+                if is_dropped(back_reference.child.table) {
                     continue;
                 }
-                let child = self.names.find_by_id(self.txn, referral.child.table).await?;
+                let child = self
+                    .names
+                    .find_by_id(self.txn, back_reference.child.table)
+                    .await?;
                 if let Some((_, child)) = child
-                    && let Some(key) = child.foreign_keys.by_id(referral.foreign_key)
+                    && let Some(key) = child.foreign_keys.by_id(back_reference.foreign_key)
                 {
                     return Err(DdlError::TableReferenced {
                         table: table.name.original.clone(),
@@ -174,13 +184,17 @@ impl Step<'_> {
     /// Fails if another table's foreign key prevents truncating the table, unless `foreign_key_checks` is
     /// off.
     pub(super) async fn check_truncate(&mut self, table: &TableInfo) -> Result<()> {
-        let mut referrals = table.foreign_keys.referred_by.iter();
-        let Some(referral) = referrals.find(|r| r.child.table != table.id) else {
+        let mut back_references = table.foreign_keys.referred_by.iter();
+        let Some(back_reference) = back_references.find(|r| r.child.table != table.id) else {
             return Ok(());
         };
-        match self.names.find_by_id(self.txn, referral.child.table).await? {
+        match self
+            .names
+            .find_by_id(self.txn, back_reference.child.table)
+            .await?
+        {
             Some((schema, child)) if !self.job.loose_foreign_keys => {
-                let key = child.foreign_keys.by_id(referral.foreign_key);
+                let key = child.foreign_keys.by_id(back_reference.foreign_key);
                 let name = key.map_or("", |key| key.name.original.as_str());
                 Err(DdlError::TruncateReferenced {
                     constraint: format!("`{}`.`{}`, CONSTRAINT `{name}`", schema.name, child.name),
@@ -192,7 +206,7 @@ impl Step<'_> {
 
     /// Unlinks a table that is being dropped. Its parent tables forget it, and foreign keys that reference it
     /// stay unresolved until another table takes its name.
-    pub(super) async fn untie(&mut self, table: &TableInfo) -> Result<()> {
+    pub(super) async fn unlink_foreign_keys(&mut self, table: &TableInfo) -> Result<()> {
         let mut relatives: Vec<TableId> = table.foreign_keys.relatives().collect();
         relatives.sort_unstable();
         relatives.dedup();
@@ -219,10 +233,10 @@ impl Step<'_> {
         table: &mut TableInfo,
     ) -> Result<()> {
         rename_constraints(table, from);
-        let (id_of_table, name) = (table.id, table.name.clone());
+        let (table_id, name) = (table.id, table.name.clone());
         let follow = |child: &mut TableInfo| {
             for key in &mut child.foreign_keys.own {
-                if key.parent.is_some_and(|parent| parent.table == id_of_table) {
+                if key.parent.is_some_and(|parent| parent.table == table_id) {
                     key.ref_schema = schema.name.clone();
                     key.ref_table = name.clone();
                 }
@@ -246,12 +260,12 @@ impl Step<'_> {
         }
         follow(table);
         self.check_constraint_names(schema, table)?;
-        self.adopt(schema, table).await
+        self.link_unresolved_children(schema, table).await
     }
 
     /// Updates the foreign keys from and to a table for its new definition, or fails if that definition would
     /// break one of them. Returns the updated definitions of the related tables that must change too.
-    pub(super) async fn retie(
+    pub(super) async fn relink_foreign_keys(
         &mut self,
         schema: &SchemaInfo,
         before: &TableInfo,
@@ -272,7 +286,7 @@ impl Step<'_> {
                 relatives.extend(self.names.find_by_id(self.txn, id).await?);
             }
         }
-        let as_they_are = relatives.clone();
+        let original_relatives = relatives.clone();
         let id = table.id;
         for key in &before.foreign_keys.own {
             if table.foreign_keys.by_id(key.id).is_none() {
@@ -293,59 +307,62 @@ impl Step<'_> {
                 }
             };
             let Some(parent) = parent else {
-                child_key_path(table, &key).map_err(|e| index_needed(e, before, table))?;
+                child_key_path(table, &key).map_err(|e| name_needed_index(e, before, table))?;
                 continue;
             };
             let relative = relatives.iter_mut().find(|(_, t)| t.id == parent);
             let parent = relative.as_ref().map_or(&*table, |(_, parent)| parent);
             let may_convert = self.may_convert() && !is_new(self.job, &key);
-            let tied = link_foreign_key(table, &key, parent, may_convert)
-                .map_err(|e| index_needed(e, before, table));
-            let (linked, referral) = tied?;
+            let linked_pair = link_foreign_key(table, &key, parent, may_convert)
+                .map_err(|e| name_needed_index(e, before, table));
+            let (linked, back_reference) = linked_pair?;
             table.foreign_keys.own[at] = linked;
             let referred_by = match relative {
                 Some((_, parent)) => &mut parent.foreign_keys.referred_by,
                 None => &mut table.foreign_keys.referred_by,
             };
             let same = |r: &ForeignKeyBackReference| {
-                r.child.table == referral.child.table && r.foreign_key == referral.foreign_key
+                r.child.table == back_reference.child.table && r.foreign_key == back_reference.foreign_key
             };
             match referred_by.iter_mut().find(|r| same(r)) {
-                Some(known) => *known = referral,
-                None => referred_by.push(referral),
+                Some(known) => *known = back_reference,
+                None => referred_by.push(back_reference),
             }
         }
         for at in 0..table.foreign_keys.referred_by.len() {
-            let referral = &table.foreign_keys.referred_by[at];
-            let Some((_, child)) = relatives.iter_mut().find(|(_, t)| t.id == referral.child.table) else {
-                continue;
-            };
-            let Some(place) = child
-                .foreign_keys
-                .own
-                .iter()
-                .position(|k| k.id == referral.foreign_key)
+            let back_reference = &table.foreign_keys.referred_by[at];
+            let Some((_, child)) = relatives
+                .iter_mut()
+                .find(|(_, t)| t.id == back_reference.child.table)
             else {
                 continue;
             };
-            let mut key = child.foreign_keys.own[place].clone();
-            for (name, id) in key.ref_columns.iter_mut().zip(&referral.columns) {
+            let Some(position) = child
+                .foreign_keys
+                .own
+                .iter()
+                .position(|k| k.id == back_reference.foreign_key)
+            else {
+                continue;
+            };
+            let mut key = child.foreign_keys.own[position].clone();
+            for (name, id) in key.ref_columns.iter_mut().zip(&back_reference.columns) {
                 let lineage = before.column_by_id(*id).map_or(*id, ColumnInfo::lineage);
                 let column = table.public_columns().find(|c| c.lineage() == lineage);
                 let gone = || DdlError::ForeignKeyNeedsParentColumn {
                     column: name.original.clone(),
-                    name: child.foreign_keys.own[place].name.original.clone(),
+                    name: child.foreign_keys.own[position].name.original.clone(),
                     table: child.name.original.clone(),
                 };
                 *name = column.ok_or_else(gone)?.name.clone();
             }
-            let (key, referral) = link_foreign_key(child, &key, table, self.may_convert())
-                .map_err(|e| index_needed(e, before, table))?;
-            child.foreign_keys.own[place] = key;
-            table.foreign_keys.referred_by[at] = referral;
+            let (key, back_reference) = link_foreign_key(child, &key, table, self.may_convert())
+                .map_err(|e| name_needed_index(e, before, table))?;
+            child.foreign_keys.own[position] = key;
+            table.foreign_keys.referred_by[at] = back_reference;
         }
         // Unchanged tables are omitted, so that the job does not wait for transactions on them.
-        relatives.retain(|relative| !as_they_are.contains(relative));
+        relatives.retain(|relative| !original_relatives.contains(relative));
         Ok(relatives)
     }
 }
@@ -363,16 +380,16 @@ fn link_unresolved(
             && key.ref_schema.lower == schema.name.lower
             && key.ref_table.lower == table.name.lower
         {
-            let (linked, referral) = link_foreign_key(child, key, table, may_convert)?;
+            let (linked, back_reference) = link_foreign_key(child, key, table, may_convert)?;
             child.foreign_keys.own[at] = linked;
-            table.foreign_keys.referred_by.push(referral);
+            table.foreign_keys.referred_by.push(back_reference);
         }
     }
     Ok(())
 }
 
 /// Returns a copy of the table without any foreign key information.
-fn untied(table: &TableInfo) -> TableInfo {
+fn without_foreign_keys(table: &TableInfo) -> TableInfo {
     TableInfo {
         foreign_keys: Default::default(),
         ..table.clone()
@@ -382,7 +399,7 @@ fn untied(table: &TableInfo) -> TableInfo {
 /// Updates the column names in the table's foreign keys after columns were renamed.
 fn rename_columns(before: &TableInfo, table: &mut TableInfo) -> Result<()> {
     let columns = table.columns.clone();
-    let now = |name: &Name| {
+    let current_name = |name: &Name| {
         let lineage = before.column(&name.original)?.lineage();
         let mut public = columns.iter().filter(|c| c.state == SchemaState::Public);
         public.find(|c| c.lineage() == lineage).map(|c| c.name.clone())
@@ -398,14 +415,14 @@ fn rename_columns(before: &TableInfo, table: &mut TableInfo) -> Result<()> {
             continue;
         }
         for name in &mut key.columns {
-            *name = now(name).ok_or_else(|| DdlError::ForeignKeyNeedsColumn {
+            *name = current_name(name).ok_or_else(|| DdlError::ForeignKeyNeedsColumn {
                 column: name.original.clone(),
                 name: key.name.original.clone(),
             })?;
         }
         if key.parent.is_some_and(|parent| parent.table == id) {
             for name in &mut key.ref_columns {
-                *name = now(name).ok_or_else(|| DdlError::ForeignKeyNeedsParentColumn {
+                *name = current_name(name).ok_or_else(|| DdlError::ForeignKeyNeedsParentColumn {
                     column: name.original.clone(),
                     name: key.name.original.clone(),
                     table: table.name.original.clone(),
@@ -417,7 +434,7 @@ fn rename_columns(before: &TableInfo, table: &mut TableInfo) -> Result<()> {
 }
 
 /// Converts an error about a foreign key's missing index into an error that names the index being dropped.
-fn index_needed(error: DdlError, before: &TableInfo, table: &TableInfo) -> DdlError {
+fn name_needed_index(error: DdlError, before: &TableInfo, table: &TableInfo) -> DdlError {
     let is_about_index = matches!(
         error,
         DdlError::ForeignKeyNeedsIndex { .. } | DdlError::ForeignKeyNoParentIndex { .. }
@@ -429,8 +446,8 @@ fn index_needed(error: DdlError, before: &TableInfo, table: &TableInfo) -> DdlEr
             .index_by_id(index.id)
             .is_some_and(|index| index.state == SchemaState::Public),
     };
-    let gone = before.indexes.iter().find(|index| !stays(index));
-    let index = match gone {
+    let dropped_index = before.indexes.iter().find(|index| !stays(index));
+    let index = match dropped_index {
         _ if !is_about_index => return error,
         Some(index) if !index.primary => index.name.original.clone(),
         None if !has_primary(before) || has_primary(table) => return error,

@@ -27,7 +27,7 @@ const WORKERS: usize = 4;
 const KEYS_PER_BATCH: usize = 1024;
 /// The retry policy for a batch of entries that conflicts with concurrent writers. Once it is exhausted, the
 /// whole cleanup restarts.
-const KEYS: RetryPolicy = RetryPolicy {
+const BATCH_CONFLICT_RETRY: RetryPolicy = RetryPolicy {
     max_attempts: 10_000,
     max_elapsed: Duration::from_secs(60),
     base_delay: Duration::from_millis(10),
@@ -38,7 +38,7 @@ const KEYS: RetryPolicy = RetryPolicy {
 struct GlobalIndexCleanup<'j> {
     table: TableRef,
     indexes: Vec<IndexId>,
-    gone: &'j [TableId],
+    removed_partitions: &'j [TableId],
     /// The row ranges that remain to be scanned.
     ranges: Mutex<VecDeque<KeyRange>>,
 }
@@ -50,14 +50,14 @@ impl Worker {
         if job.removed_partitions.is_empty() {
             return Ok(0);
         }
-        let gone = || {
+        let missing = || {
             DdlError::bug(format!(
                 "table {} was not found while its DDL job is running",
                 job.table_id
             ))
         };
         let view = self.catalog.view();
-        let table = view.table_by_id(job.table_id).cloned().ok_or_else(gone)?;
+        let table = view.table_by_id(job.table_id).cloned().ok_or_else(missing)?;
         // A table whose definition cannot be decoded would appear to have no indexes.
         view.check_usable(&table)
             .inspect_err(|_| ilmenite_base::mark("global index cleanup finds its table unreadable"))?;
@@ -71,13 +71,13 @@ impl Worker {
             let pieces: Vec<SizedKeyRange> = regions.into_iter().map(SizedKeyRange::from_region).collect();
             ranges.extend(split_range(&whole, &pieces, WORKERS as u32));
         }
-        let clearing = GlobalIndexCleanup {
+        let cleanup = GlobalIndexCleanup {
             table,
             indexes,
-            gone: &job.removed_partitions,
+            removed_partitions: &job.removed_partitions,
             ranges: Mutex::new(ranges),
         };
-        let workers = (0..WORKERS).map(|_| self.clear_ranges(&clearing, interrupt));
+        let workers = (0..WORKERS).map(|_| self.clear_ranges(&cleanup, interrupt));
         let cleared = futures::future::try_join_all(workers).await;
         if interrupt.is_cancelled() || self.stop.is_cancelled() {
             return Err(StepError::Interrupted);
@@ -87,13 +87,13 @@ impl Worker {
 
     async fn clear_ranges(
         &self,
-        clearing: &GlobalIndexCleanup<'_>,
+        cleanup: &GlobalIndexCleanup<'_>,
         interrupt: &CancellationToken,
     ) -> Result<u64> {
-        let table = &clearing.table;
-        let mut extension = RowExtender::for_indexes(table, &clearing.indexes)?;
+        let table = &cleanup.table;
+        let mut extender = RowExtender::for_indexes(table, &cleanup.indexes)?;
         let (mut codecs, mut encoders) = (Vec::new(), Vec::new());
-        let is_wanted = |index: &&IndexInfo| clearing.indexes.contains(&index.id);
+        let is_wanted = |index: &&IndexInfo| cleanup.indexes.contains(&index.id);
         for index in table.indexes.iter().filter(is_wanted) {
             let codec = IndexCodec::new(table, index)?;
             encoders.push(codec.encoder()?);
@@ -101,7 +101,7 @@ impl Worker {
         }
         let (mut key, mut value, mut extended) = (Vec::new(), Vec::new(), Vec::new());
         let mut cleared = 0;
-        let next = || clearing.ranges.lock().pop_front();
+        let next = || cleanup.ranges.lock().pop_front();
         while let Some(range) = next() {
             let partition = decode_table_id(&range.start).unwrap_or_default();
             encoders
@@ -116,23 +116,23 @@ impl Worker {
                 let mut entries: Vec<(Bytes, usize)> = Vec::with_capacity(batch.len() * encoders.len());
                 for (record, row) in batch.iter() {
                     let handle = decode_record_handle(record)?;
-                    let row = extension.extend(row, handle, &mut extended)?;
+                    let row = extender.extend(row, handle, &mut extended)?;
                     for (at, encoder) in encoders.iter_mut().enumerate() {
-                        if !extension.index_includes_row(at) {
+                        if !extender.index_includes_row(at) {
                             continue;
                         }
-                        let mut of_row = encoder.entries(row, handle)?;
-                        while of_row.next(&mut key, &mut value)?.is_some() {
+                        let mut row_entries = encoder.entries(row, handle)?;
+                        while row_entries.next(&mut key, &mut value)?.is_some() {
                             entries.push((Bytes::copy_from_slice(&key), at));
                         }
                     }
                 }
-                for some in entries.chunks(KEYS_PER_BATCH) {
+                for chunk in entries.chunks(KEYS_PER_BATCH) {
                     if interrupt.is_cancelled() || self.stop.is_cancelled() {
                         return Err(ilmenite_store::Error::Cancelled.into());
                     }
                     cleared += self
-                        .clear_entries(some, &codecs, clearing.gone, interrupt)
+                        .clear_entries(chunk, &codecs, cleanup.removed_partitions, interrupt)
                         .await?;
                 }
             }
@@ -146,16 +146,16 @@ impl Worker {
         &self,
         entries: &[(Bytes, usize)],
         codecs: &[IndexCodec],
-        gone: &[TableId],
+        removed_partitions: &[TableId],
         interrupt: &CancellationToken,
     ) -> Result<u64> {
-        let mut attempts = KEYS.begin();
+        let mut attempts = BATCH_CONFLICT_RETRY.begin();
         loop {
-            let goes_on = || !interrupt.is_cancelled() && !self.stop.is_cancelled();
-            match self.try_clear(entries, codecs, gone).await {
+            let may_continue = || !interrupt.is_cancelled() && !self.stop.is_cancelled();
+            match self.try_clear(entries, codecs, removed_partitions).await {
                 Err(error)
                     if error.class() == ErrorClass::Transient
-                        && goes_on()
+                        && may_continue()
                         && attempts.wait_for_retry().await => {}
                 result => return result,
             }
@@ -166,7 +166,7 @@ impl Worker {
         &self,
         entries: &[(Bytes, usize)],
         codecs: &[IndexCodec],
-        gone: &[TableId],
+        removed_partitions: &[TableId],
     ) -> Result<u64> {
         let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
         let keys: Vec<Bytes> = entries.iter().map(|(key, _)| key.clone()).collect();
@@ -174,7 +174,7 @@ impl Worker {
         let mut cleared = 0;
         for ((key, at), value) in entries.iter().zip(values) {
             let Some(value) = value else { continue };
-            if gone.contains(&codecs[*at].row_of(key, &value)?.table) {
+            if removed_partitions.contains(&codecs[*at].row_of(key, &value)?.table) {
                 txn.delete(key.clone(), Check::Unchanged)?;
                 cleared += 1;
             }

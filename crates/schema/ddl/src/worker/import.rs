@@ -14,8 +14,8 @@ use ilmenite_backfill::conflicts_table::{conflicts_table, last_captured_id};
 
 /// Records the results of an import's read step in the job once all rows are ingested. The counts of skipped
 /// rows become the first warnings. Fails if more records were invalid than the import tolerates.
-pub(super) fn note_read(job: &mut Job, totals: &BackfillTotals) -> Result<()> {
-    let is_in_turn = job.reorg.concurrency == 1;
+pub(super) fn record_import_totals(job: &mut Job, totals: &BackfillTotals) -> Result<()> {
+    let is_sequential = job.reorg.concurrency == 1;
     let Some(import) = job.statement.import_mut() else {
         return Ok(());
     };
@@ -38,12 +38,12 @@ pub(super) fn note_read(job: &mut Job, totals: &BackfillTotals) -> Result<()> {
         import.state.digest.merge(&index.read);
     }
     let conflicting = totals.conflicting;
-    if conflicting > 0 && !is_in_turn && numbers_may_meet(totals) {
+    if conflicting > 0 && !is_sequential && auto_ids_may_collide(totals) {
         let reason = "explicit AUTO_INCREMENT values in some rows may collide with values generated concurrently \
              for other rows; import with thread = 1 to generate the values in file order";
         return Err(Error::import_cannot_read(reason).into());
     }
-    let fate = match (import.conflicts_name(), import.on_duplicate) {
+    let outcome = match (import.conflicts_name(), import.on_duplicate) {
         (Some(name), _) => {
             import.state.captured = conflicting;
             import.state.last_captured_id = last_captured_id(totals.read_subtasks as usize);
@@ -54,7 +54,7 @@ pub(super) fn note_read(job: &mut Job, totals: &BackfillTotals) -> Result<()> {
     };
     let counts = [
         (skipped > 0).then(|| Error::import_records_skipped(skipped)),
-        (conflicting > 0).then(|| Error::import_rows_conflicted(conflicting, fate)),
+        (conflicting > 0).then(|| Error::import_rows_conflicted(conflicting, outcome)),
     ];
     let counts = counts.into_iter().flatten();
     let counts = counts.map(|Error { code, message, .. }| JobWarning { code, message });
@@ -65,9 +65,12 @@ pub(super) fn note_read(job: &mut Job, totals: &BackfillTotals) -> Result<()> {
 /// Returns whether an AUTO_INCREMENT value generated in one file part may equal an explicit value in another,
 /// since the parts are numbered concurrently. One of the two rows would then be discarded as a duplicate,
 /// although the files contain no duplicate.
-fn numbers_may_meet(totals: &BackfillTotals) -> bool {
-    let (given, own) = (totals.min_auto_id, totals.diagnostics.greatest_own_id);
-    totals.numbered_subtasks > 1 && given.zip(own).is_some_and(|(given, own)| given <= own)
+fn auto_ids_may_collide(totals: &BackfillTotals) -> bool {
+    let (generated, explicit) = (totals.min_auto_id, totals.diagnostics.greatest_own_id);
+    totals.numbered_subtasks > 1
+        && generated
+            .zip(explicit)
+            .is_some_and(|(generated, explicit)| generated <= explicit)
 }
 
 /// Restarts an import with a full sort if verification failed and presorted rows had bypassed the sort.
@@ -156,8 +159,8 @@ impl Step<'_> {
     /// its rows directly to the existing table instead of filling a shadow table.
     pub(super) async fn begin_import(&mut self, import: &ImportInto) -> Result<()> {
         let (schema, table) = match &import.creates {
-            Some(defined) => self.begin_table(&import.table, defined).await?,
-            None => self.known_base_table(&import.table).await?,
+            Some(defined) => self.create_placeholder_table(&import.table, defined).await?,
+            None => self.require_base_table(&import.table).await?,
         };
         if table.ends_with_transaction {
             return Err(DdlError::unsupported("IMPORT INTO a temporary table"));
@@ -172,7 +175,7 @@ impl Step<'_> {
             && import.on_duplicate != OnDuplicate::Replace
             && !import.state.needs_shadow_table
             && !self.has_binary_log().await?
-            && !self.with_rows(&table).await?.is_empty();
+            && !self.nonempty_ids(&table).await?.is_empty();
         if import.creates.is_none() && !in_place {
             self.names.locks.need(table.id, LockMode::Read);
         }
@@ -209,20 +212,20 @@ impl Step<'_> {
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;
         self.job.schema_state = SchemaState::WriteReorganization;
-        self.job.follow(JobPlan::Import);
+        self.job.start_plan(JobPlan::Import);
         Ok(())
     }
 
     /// Creates the empty, hidden placeholder for a table that the import creates. Its shadow table is later
     /// published as `name`.
-    async fn begin_table(
+    async fn create_placeholder_table(
         &mut self,
         name: &TableName,
         defined: &TableInfo,
     ) -> Result<(SchemaInfo, TableInfo)> {
-        let schema = self.known_schema(&name.schema).await?;
+        let schema = self.require_schema(&name.schema).await?;
         let mut table = defined.clone();
-        self.names.number(self.txn, &mut table).await?;
+        self.names.assign_ids(self.txn, &mut table).await?;
         self.check_rename(&table, name).await?;
         table.update_ts = self.txn.start_ts().0;
         if let Some(import) = self.job.statement.import_mut() {
@@ -243,15 +246,15 @@ impl Step<'_> {
             return Ok(());
         };
         if self.names.table(self.txn, schema, &name.table).await?.is_some() {
-            let said =
+            let message =
                 format!("the table for captured duplicate rows, {name}, already exists; drop or rename it");
-            return Err(Error::import_precheck_failed(said).into());
+            return Err(Error::import_precheck_failed(message).into());
         }
         Ok(())
     }
 
     /// Returns the ids of the table or its partitions that are not empty.
-    pub(super) async fn with_rows(&self, table: &TableInfo) -> Result<Vec<TableId>> {
+    pub(super) async fn nonempty_ids(&self, table: &TableInfo) -> Result<Vec<TableId>> {
         let mut ids = Vec::new();
         for id in table.physical_ids() {
             let handles = row_handles(self.txn.store(), id, self.txn.start_ts()).await?;
@@ -264,7 +267,7 @@ impl Step<'_> {
     /// is discarded.
     pub(super) async fn begin_filling(&mut self) -> Result<TableInfo> {
         self.discard_shadow_table().await?;
-        let (schema, table) = self.own_table().await?;
+        let (schema, table) = self.job_table().await?;
         let filled = match self.job.imports_in_place() {
             true => self.begin_in_place(table).await?,
             false => self.begin_shadow_table(&schema, &table).await?,
@@ -278,7 +281,7 @@ impl Step<'_> {
     }
 
     async fn begin_in_place(&mut self, table: TableInfo) -> Result<TableInfo> {
-        let with_rows = self.with_rows(&table).await?;
+        let with_rows = self.nonempty_ids(&table).await?;
         if let Some(import) = self.job.statement.import_mut() {
             import.state.pending_ts = Some(self.job.snapshot);
             // The existing rows stay where they are. They are read only if the import resolves duplicates, to
@@ -299,14 +302,14 @@ impl Step<'_> {
         let last_auto_id = Meta::new(self.txn).auto_id(schema.id, table.id).await?;
         let created = self.job.statement.as_import()?.creates.as_deref();
         let mut new = created.unwrap_or(table).clone();
-        self.names.number(self.txn, &mut new).await?;
+        self.names.assign_ids(self.txn, &mut new).await?;
         new.retained_indexes.clear();
-        let with_rows = self.with_rows(table).await?;
+        let with_rows = self.nonempty_ids(table).await?;
         if let Some(import) = self.job.statement.import_mut() {
             check_replacing(import, table, &with_rows)?;
-            let is_as_seen =
+            let is_unchanged =
                 |seen: &(TableId, u64)| *seen == (table.id, table.update_ts) && with_rows.is_empty();
-            if !import.load_into.iter().all(is_as_seen) {
+            if !import.load_into.iter().all(is_unchanged) {
                 return Err(Error::import_precheck_failed(
                     "the table was modified after the statement started",
                 )
@@ -335,32 +338,32 @@ impl Step<'_> {
         if shadow_table.is_none() {
             return Ok(());
         }
-        let (schema, table) = self.own_table().await?;
+        let (schema, table) = self.job_table().await?;
         // Writing a new version of the table makes nodes discard their cached blocks of AUTO_INCREMENT values
         // and row ids.
         self.names.update_table(self.txn, &schema, &table).await?;
-        self.number_on(&schema, &table).await
+        self.raise_counters(&schema, &table).await
     }
 
     /// Returns the table on which the job's tasks operate: the shadow table if there is one, and otherwise
     /// the job's table.
-    pub(super) async fn table_built(&mut self) -> Result<TableInfo> {
+    pub(super) async fn task_table(&mut self) -> Result<TableInfo> {
         match &self.job.shadow_table {
             Some(shadow_table) => Ok((**shadow_table).clone()),
-            None => Ok(self.own_table().await?.1),
+            None => Ok(self.job_table().await?.1),
         }
     }
 
     /// Publishes an import by replacing the original table with the filled shadow table.
-    pub(super) async fn take_place(&mut self, mut new: TableInfo) -> Result<()> {
-        let (schema, old) = self.own_table().await?;
+    pub(super) async fn publish_shadow_table(&mut self, mut new: TableInfo) -> Result<()> {
+        let (schema, old) = self.job_table().await?;
         // Check again that the table's name is free. A RECOVER TABLE BY JOB may have taken it meanwhile,
         // because that statement names no table and so does not queue behind this job.
         let name = self.job.statement.as_import()?.table.clone();
         self.check_rename(&old, &name).await?;
         self.replace_table(&schema, &old, &mut new).await?;
-        self.number_on(&schema, &new).await?;
-        let captured = self.show_captured(&schema, &new).await?;
+        self.raise_counters(&schema, &new).await?;
+        let captured = self.publish_captured(&schema, &new).await?;
         // Recording the row count triggers an automatic ANALYZE, in case the import collected no statistics.
         let entries = self.job.statement.as_import()?.state.digest.entries;
         // The number of entries gives the number of rows only if every index has one entry for each row.
@@ -369,7 +372,7 @@ impl Step<'_> {
             false => self.job.row_count.saturating_sub(captured),
         };
         ilmenite_stats::write_counters::begin_with(self.txn, new.id, rows, Some(old.id)).await?;
-        self.done(SchemaState::Public);
+        self.mark_done(SchemaState::Public);
         Ok(())
     }
 
@@ -380,19 +383,19 @@ impl Step<'_> {
                 "IMPORT INTO that began before the binary log was turned on; run the statement again",
             ));
         }
-        let (schema, table) = self.own_table().await?;
-        self.show_captured(&schema, &table).await?;
+        let (schema, table) = self.job_table().await?;
+        self.publish_captured(&schema, &table).await?;
         if self.job.reorg.ingested > 0 {
             self.txn.publish(self.job.snapshot);
         }
         // Recording the row count triggers automatic ANALYZE if the import added many rows.
         ilmenite_stats::write_counters::add(self.txn, table.id, self.job.row_count).await?;
-        self.done(SchemaState::Public);
+        self.mark_done(SchemaState::Public);
         Ok(())
     }
 
     /// Publishes the table of captured duplicate rows if any were captured, and returns their number.
-    async fn show_captured(&mut self, schema: &SchemaInfo, filled: &TableInfo) -> Result<u64> {
+    async fn publish_captured(&mut self, schema: &SchemaInfo, filled: &TableInfo) -> Result<u64> {
         let import = self.job.statement.as_import()?;
         let (captured, last_id) = (import.state.captured, import.state.last_captured_id);
         let Some(mut table) = conflicts_table(import, filled).filter(|_| captured > 0) else {
@@ -410,14 +413,16 @@ impl Step<'_> {
 
     /// Sets the table's AUTO_INCREMENT and row id counters above the existing rows, and above the values
     /// allocated before the import.
-    async fn number_on(&mut self, schema: &SchemaInfo, table: &TableInfo) -> Result<()> {
+    async fn raise_counters(&mut self, schema: &SchemaInfo, table: &TableInfo) -> Result<()> {
         let import = self.job.statement.import();
-        let given_out = import.map_or(0, |import| import.state.last_auto_id);
+        let allocated = import.map_or(0, |import| import.state.last_auto_id);
         self.names
-            .set_auto_id(self.txn, schema, table, Some(given_out))
+            .set_auto_id(self.txn, schema, table, Some(allocated))
             .await?;
         for id in table.physical_ids() {
-            self.names.follow_rows(self.txn, schema, table, id).await?;
+            self.names
+                .raise_row_id_counter(self.txn, schema, table, id)
+                .await?;
         }
         Ok(())
     }
@@ -427,7 +432,7 @@ impl Step<'_> {
     pub(super) async fn roll_back_import(&mut self) -> Result<()> {
         self.discard_shadow_table().await?;
         if self.job.statement.as_import()?.creates.is_some() {
-            let (schema, table) = self.own_table().await?;
+            let (schema, table) = self.job_table().await?;
             self.delete_table(&schema, &table).await?;
         }
         self.end_rollback(None)

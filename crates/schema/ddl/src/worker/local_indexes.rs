@@ -5,7 +5,7 @@ use ilmenite_alter::schema::{SubJob, begin_alter};
 use ilmenite_alter::{AlterAction, Result, TableName};
 use ilmenite_catalog::{IndexId, TableInfo};
 
-use crate::followed::refusal;
+use crate::followed::followed_object_error;
 use crate::job::Job;
 
 /// Works like `begin_alter`, and marks the added indexes as local. Fails if an action changes anything other
@@ -34,6 +34,6 @@ pub(super) fn begin_local_change(
     };
     match subjobs.iter().all(is_allowed) {
         true => Ok((subjobs, preview)),
-        false => Err(refusal(&name.to_string())),
+        false => Err(followed_object_error(&name.to_string())),
     }
 }

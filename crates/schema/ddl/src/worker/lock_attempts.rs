@@ -71,13 +71,13 @@ impl WaitHistory {
     /// that always follows the end of one transaction would always meet the start of the client's next.
     fn pause(&mut self, job: &Job) -> Option<Duration> {
         let waited = self.failed_at.take()?.elapsed();
-        let least = Duration::from_millis(job.max_block_ms).clamp(MIN_PAUSE, MAX_PAUSE);
+        let min_pause = Duration::from_millis(job.max_block_ms).clamp(MIN_PAUSE, MAX_PAUSE);
         let spread = if self.failures > 1 {
-            (least * 2 + waited).min(MAX_PAUSE)
+            (min_pause * 2 + waited).min(MAX_PAUSE)
         } else {
             Duration::ZERO
         };
-        Some(least.saturating_sub(waited) + spread.mul_f64(rng::fraction()))
+        Some(min_pause.saturating_sub(waited) + spread.mul_f64(rng::fraction()))
     }
 }
 

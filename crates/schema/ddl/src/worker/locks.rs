@@ -29,9 +29,9 @@ pub(super) struct StepLocks {
     /// The locks that must still be taken before this step can commit.
     needed: Vec<(TableId, LockMode)>,
     /// The holder that inherits the job's locks when this step commits.
-    heir: Option<LockHolder>,
+    next_holder: Option<LockHolder>,
     /// The tables that this step removes, each with the table that replaces it, if any.
-    gone: Vec<(TableId, Option<TableId>)>,
+    removed_tables: Vec<(TableId, Option<TableId>)>,
     /// The tables that this step locks, or unlocks after a failed attempt. The job must wait for the
     /// transactions that use them.
     taken: Vec<TableId>,
@@ -45,8 +45,8 @@ impl StepLocks {
             job: LockHolder::Job(job.id),
             session: job.session.clone().map(LockHolder::Session),
             needed: Vec::new(),
-            heir: None,
-            gone: Vec::new(),
+            next_holder: None,
+            removed_tables: Vec::new(),
             taken: Vec::new(),
             changed: false,
         }
@@ -85,14 +85,14 @@ impl StepLocks {
 
     /// Transfers the job's locks to its session when the step commits.
     pub(super) fn pass_to_session(&mut self) {
-        self.heir = self.session.clone();
+        self.next_holder = self.session.clone();
     }
 
-    pub(super) fn table_gone(&mut self, table: TableId, successor: Option<TableId>) {
+    pub(super) fn record_removed_table(&mut self, table: TableId, successor: Option<TableId>) {
         // Replace any earlier entry for the table, because TRUNCATE first reports it as dropped and then
         // again with its replacement.
-        self.gone.retain(|(known, _)| *known != table);
-        self.gone.push((table, successor));
+        self.removed_tables.retain(|(known, _)| *known != table);
+        self.removed_tables.push((table, successor));
     }
 
     /// Takes locks for the job. From the next schema version on, other sessions cannot start a conflicting
@@ -156,16 +156,20 @@ impl StepLocks {
 
     /// Releases or transfers the job's locks at the end of a step. Locks on a replaced table move to its
     /// replacement, and locks on a dropped table are removed.
-    pub(super) async fn settle(&mut self, txn: &mut Transaction) -> Result<()> {
-        let (job, heir, gone) = (self.job.clone(), self.heir.take(), std::mem::take(&mut self.gone));
+    pub(super) async fn release_or_transfer(&mut self, txn: &mut Transaction) -> Result<()> {
+        let (job, next_holder, removed_tables) = (
+            self.job.clone(),
+            self.next_holder.take(),
+            std::mem::take(&mut self.removed_tables),
+        );
         self.change_each(txn, |lock| {
             if let Some(at) = lock.holders.iter().position(|holder| *holder == job) {
-                match &heir {
-                    Some(heir) => lock.holders[at] = heir.clone(),
+                match &next_holder {
+                    Some(next_holder) => lock.holders[at] = next_holder.clone(),
                     None => drop(lock.holders.remove(at)),
                 }
             }
-            match gone.iter().find(|(table, _)| *table == lock.table_id) {
+            match removed_tables.iter().find(|(table, _)| *table == lock.table_id) {
                 Some((_, Some(successor))) => lock.table_id = *successor,
                 Some((_, None)) => lock.holders.clear(),
                 None => {}
@@ -175,7 +179,7 @@ impl StepLocks {
     }
 
     /// Downgrades the job's locks to read locks.
-    async fn keep_to_read(&mut self, txn: &mut Transaction) -> Result<()> {
+    async fn downgrade_to_read(&mut self, txn: &mut Transaction) -> Result<()> {
         let job = self.job.clone();
         self.change_each(txn, |lock| {
             if lock.holders.contains(&job) {
@@ -246,18 +250,18 @@ impl Step<'_> {
         let mode = attempted_mode(self.job);
         locks.taken = locks.held(mode);
         match mode {
-            LockMode::Write => locks.keep_to_read(self.txn).await,
-            LockMode::Read => locks.settle(self.txn).await,
+            LockMode::Write => locks.downgrade_to_read(self.txn).await,
+            LockMode::Read => locks.release_or_transfer(self.txn).await,
         }
     }
 
     /// Releases the job's locks at the end of a step. The locks are kept across steps that update only the
     /// job's row, but not across a pause. An import keeps at least a read lock until it ends.
-    pub(super) async fn settle_locks(&mut self, action: StepAction) -> Result<()> {
+    pub(super) async fn release_step_locks(&mut self, action: StepAction) -> Result<()> {
         if self.job.statement.imports() && !self.job.state.is_finished() {
             let is_paused = self.job.state == JobState::Paused;
             return match is_paused {
-                true => self.names.locks.keep_to_read(self.txn).await,
+                true => self.names.locks.downgrade_to_read(self.txn).await,
                 false => Ok(()),
             };
         }
@@ -265,7 +269,7 @@ impl Step<'_> {
         if only_row || !self.job.needs_locks() {
             return Ok(());
         }
-        self.names.locks.settle(self.txn).await
+        self.names.locks.release_or_transfer(self.txn).await
     }
 
     /// Performs the first step of a job that changes only table locks or the read-only mode.
@@ -273,7 +277,7 @@ impl Step<'_> {
         match self.job.statement.clone() {
             DdlStatement::LockTables { tables } => {
                 for (name, mode) in &tables {
-                    let (_, table) = self.known_table(name).await?;
+                    let (_, table) = self.require_table(name).await?;
                     self.names.locks.need(table.id, *mode);
                 }
                 self.names.locks.pass_to_session();
@@ -298,7 +302,7 @@ impl Step<'_> {
                 )));
             }
         }
-        self.done(SchemaState::Public);
+        self.mark_done(SchemaState::Public);
         Ok(())
     }
 
@@ -314,14 +318,17 @@ impl Step<'_> {
         let holder = [LockHolder::Session(session.clone())];
         for stored in jobs {
             let job = &stored.value;
-            let awaited: Vec<&TableLock> = view.locks().filter(|lock| job.concerns(lock, &view)).collect();
+            let awaited: Vec<&TableLock> = view
+                .locks()
+                .filter(|lock| job.is_covered_by(lock, &view))
+                .collect();
             let mut others = jobs
                 .iter()
                 .map(|other| &other.value)
                 .filter(|other| !other.statement.unlocks() && !other.state.is_finished());
             let is_next = matches!(job.statement, DdlStatement::RenameTables { .. })
                 && (job.state, job.stage) == (JobState::Queueing, JobStage::Begin)
-                && !job.lockers(&view).is_empty()
+                && !job.lock_blockers(&view).is_empty()
                 && awaited
                     .iter()
                     .all(|lock| lock.holders == holder && lock.table_id != ALL_TABLES)
@@ -332,7 +339,7 @@ impl Step<'_> {
             self.names
                 .locks
                 .change_each(self.txn, |lock| {
-                    if lock.holders == holder && job.concerns(lock, &view) {
+                    if lock.holders == holder && job.is_covered_by(lock, &view) {
                         lock.holders = vec![LockHolder::Job(job.id)];
                     }
                 })

@@ -31,8 +31,8 @@ pub(super) fn validates_key_on(job: &Job, after: &TableInfo, column: &ColumnInfo
 
 impl Step<'_> {
     /// Adds the foreign keys that were deferred until the job's indexes were built.
-    pub(super) async fn add_waiting_foreign_keys(&mut self) -> Result<()> {
-        let (schema, mut table) = self.own_table().await?;
+    pub(super) async fn add_deferred_foreign_keys(&mut self) -> Result<()> {
+        let (schema, mut table) = self.job_table().await?;
         self.add_foreign_keys(&schema, &mut table).await?;
         self.names.update_table(self.txn, &schema, &table).await?;
         Ok(())
@@ -63,10 +63,10 @@ impl Step<'_> {
                 .iter_mut()
                 .find(|(_, parent)| Some(parent.id) == parent_id);
             let parent = other.as_ref().map_or(&finished, |(_, parent)| parent);
-            let (key, referral) = link_foreign_key(&finished, &key, parent, false)?;
+            let (key, back_reference) = link_foreign_key(&finished, &key, parent, false)?;
             table.foreign_keys.own.push(key);
             let parent = other.map_or(&mut *table, |(_, parent)| parent);
-            parent.foreign_keys.referred_by.push(referral);
+            parent.foreign_keys.referred_by.push(back_reference);
         }
         for (schema, parent) in &parents {
             self.names.update_table(self.txn, schema, parent).await?;

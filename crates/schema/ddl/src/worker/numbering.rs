@@ -63,7 +63,7 @@ impl Step<'_> {
     }
 
     pub(super) async fn allocate_numbers(&mut self) -> Result<()> {
-        let (schema, mut table) = self.own_table().await?;
+        let (schema, mut table) = self.job_table().await?;
         if let Some(numbering) = &mut table.row_numbering {
             numbering.writers_allocate = true;
         }
@@ -72,7 +72,7 @@ impl Step<'_> {
     }
 
     pub(super) async fn end_numbering(&mut self) -> Result<()> {
-        let (schema, mut table) = self.own_table().await?;
+        let (schema, mut table) = self.job_table().await?;
         move_indexes(&mut table, SchemaState::None, SchemaState::DeleteOnly);
         self.job.schema_state = SchemaState::DeleteOnly;
         self.names.update_table(self.txn, &schema, &table).await

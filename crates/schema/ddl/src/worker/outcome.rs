@@ -85,14 +85,14 @@ pub(super) enum StepAction {
     Drop,
     BeginRollback,
     RollBack,
-    RollBackAtOnce,
+    RollBackImmediately,
     /// Writes only the job's row, with the caller's changes.
     JobOnly,
 }
 
 impl StepAction {
     /// Returns the action of a stage. A stage that waits for a task changes only the job's row.
-    pub(super) fn of(stage: JobStage) -> StepAction {
+    pub(super) fn for_stage(stage: JobStage) -> StepAction {
         match stage {
             JobStage::Begin | JobStage::Locked => StepAction::Begin,
             JobStage::FillDefaults => StepAction::FillDefaults,
@@ -123,7 +123,7 @@ impl StepAction {
     /// Moves a job whose task has succeeded to its next stage, and returns that stage's action.
     pub(super) fn after_task(job: &mut Job) -> StepAction {
         job.advance();
-        StepAction::of(job.stage)
+        StepAction::for_stage(job.stage)
     }
 
     /// Returns whether the job moves to the next stage of its plan after this action. The other actions choose

@@ -26,29 +26,29 @@ impl Step<'_> {
         if change.copies_rows() {
             return self.begin_repartitioning(name, change, indexes).await;
         }
-        let (schema, mut table) = self.known_base_table(name).await?;
+        let (schema, mut table) = self.require_base_table(name).await?;
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;
         let before = table.clone();
-        let gone = change_partitions(&mut table, change)?;
-        if !gone.is_empty() {
+        let removed_ids = change_partitions(&mut table, change)?;
+        if !removed_ids.is_empty() {
             // An older snapshot must not read the table, because the rows of the removed partitions would be
             // missing.
             table.rows_since = self.txn.start_ts().0;
         }
-        self.names.number_partitions(self.txn, &mut table).await?;
+        self.names.assign_partition_ids(self.txn, &mut table).await?;
         self.names.locks.need(table.id, LockMode::Write);
-        if gone.is_empty() {
+        if removed_ids.is_empty() {
             self.record_partitioning(&before, &table);
             self.open_undo_window(&mut table);
         } else {
-            self.delete_partitions(&schema, before, &gone).await?;
+            self.delete_partitions(&schema, before, &removed_ids).await?;
         }
         self.names.update_table(self.txn, &schema, &table).await?;
-        self.done(SchemaState::Public);
-        if table.maintained_indexes().any(IndexInfo::is_global) && !gone.is_empty() {
+        self.mark_done(SchemaState::Public);
+        if table.maintained_indexes().any(IndexInfo::is_global) && !removed_ids.is_empty() {
             // The removed partitions' global index entries are deleted online, after the table is unlocked.
-            self.job.removed_partitions = gone;
+            self.job.removed_partitions = removed_ids;
             self.job.state = JobState::Running;
             self.job.stage = JobStage::Dropping;
         }
@@ -81,36 +81,36 @@ impl Step<'_> {
             }
         }
         for table in [&mut table, &mut other] {
-            self.forget_all_kept(table)?;
+            self.discard_retained_indexes(table)?;
             table.kept_columns.clear();
             table.keyed_row_ids = keyed_row_ids;
             (table.max_idx_id, table.max_col_id) = (last_index, last_column);
         }
         let (store, now) = (self.txn.store(), self.txn.start_ts());
-        let mut greatest = 0;
+        let mut max_id = 0;
         for table in [&table, &other] {
-            greatest = greatest.max(max_auto_id(store, table, now).await?);
+            max_id = max_id.max(max_auto_id(store, table, now).await?);
         }
         // Also consider the table's AUTO_INCREMENT counter. It can exceed the largest existing value, because
         // rows with larger values may have been deleted or exchanged earlier.
-        greatest = greatest.max(Meta::new(self.txn).auto_id(schema.id, table.id).await?);
+        max_id = max_id.max(Meta::new(self.txn).auto_id(schema.id, table.id).await?);
         self.names.locks.need(table.id, LockMode::Write);
-        let Some(of) = &mut table.partition else {
+        let Some(partitioning) = &mut table.partition else {
             return Err(DdlError::bug("the table of EXCHANGE PARTITION has no partitions"));
         };
-        of.exchanged = true;
-        let (coming, going) = match copy {
+        partitioning.exchanged = true;
+        let (incoming_id, outgoing_id) = match copy {
             Some(copy) => {
-                self.delete_tables(vec![of.definitions[at].id, other.id])?;
+                self.delete_tables(vec![partitioning.definitions[at].id, other.id])?;
                 copy
             }
-            None => (other.id, of.definitions[at].id),
+            None => (other.id, partitioning.definitions[at].id),
         };
-        of.definitions[at].id = coming;
-        let partition = of.definitions[at].name.clone();
+        partitioning.definitions[at].id = incoming_id;
+        let partition = partitioning.definitions[at].name.clone();
         self.names.drop_table(self.txn, &other_schema, &other).await?;
-        self.names.locks.table_gone(other.id, Some(going));
-        other.id = going;
+        self.names.locks.record_removed_table(other.id, Some(outgoing_id));
+        other.id = outgoing_id;
         other.auto_inc_id = 0;
         // Older snapshots must not read either table, because each would show the other's rows.
         let now = now.0;
@@ -129,12 +129,17 @@ impl Step<'_> {
         self.names.create_table(self.txn, &other_schema, &other).await?;
         self.names.update_table(self.txn, &schema, &table).await?;
         // Both tables continue their AUTO_INCREMENT values after the largest value that either has used.
-        let given_out = (greatest > 0).then_some(greatest);
-        for (schema, table, id) in [(&schema, &table, coming), (&other_schema, &other, going)] {
-            self.names.set_auto_id(self.txn, schema, table, given_out).await?;
-            self.names.follow_rows(self.txn, schema, table, id).await?;
+        let allocated = (max_id > 0).then_some(max_id);
+        for (schema, table, id) in [
+            (&schema, &table, incoming_id),
+            (&other_schema, &other, outgoing_id),
+        ] {
+            self.names.set_auto_id(self.txn, schema, table, allocated).await?;
+            self.names
+                .raise_row_id_counter(self.txn, schema, table, id)
+                .await?;
         }
-        self.done(SchemaState::Public);
+        self.mark_done(SchemaState::Public);
         Ok(())
     }
 
@@ -147,17 +152,17 @@ impl Step<'_> {
         change: &PartitionChange,
         indexes: &[(Name, bool)],
     ) -> Result<()> {
-        let (schema, mut table) = self.known_base_table(name).await?;
+        let (schema, mut table) = self.require_base_table(name).await?;
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;
-        self.forget_all_kept(&mut table)?;
+        self.discard_retained_indexes(&mut table)?;
         let mut new = repartitioned_table(&table, change, indexes)?;
-        self.names.number_partitions(self.txn, &mut new).await?;
+        self.names.assign_partition_ids(self.txn, &mut new).await?;
         self.check_cleared(&ranges_only_in(&new, &table)).await?;
         let copied = table.ids_not_in(&new);
         let row_ids = self
             .names
-            .part_row_ids(self.txn, &schema, &table, &copied)
+            .prepare_row_id_renumbering(self.txn, &schema, &table, &copied)
             .await?;
         new.indexes.retain(|index| index.id > table.max_idx_id);
         table.max_idx_id = new.max_idx_id;
@@ -170,7 +175,7 @@ impl Step<'_> {
         }));
         self.names.update_table(self.txn, &schema, &table).await?;
         self.job.schema_state = SchemaState::DeleteOnly;
-        self.job.follow(JobPlan::Copy);
+        self.job.start_plan(JobPlan::Copy);
         Ok(())
     }
 
@@ -179,9 +184,9 @@ impl Step<'_> {
     async fn check_cleared(&self, ranges: &[KeyRange]) -> Result<()> {
         let rows = JobStore::new(self.txn.store().clone());
         for stored in rows.delete_ranges().await? {
-            let gone = &stored.value.range;
-            let meets = |range: &KeyRange| gone.start < range.end && range.start < gone.end;
-            if ranges.iter().any(meets) {
+            let deleted = &stored.value.range;
+            let overlaps = |range: &KeyRange| deleted.start < range.end && range.start < deleted.end;
+            if ranges.iter().any(overlaps) {
                 if pending_deletion::oldest_reader(self.txn.store()).await?.is_some() {
                     return Err(DdlError::unsupported(
                         "return to the table's earlier partitioning while a running BACKUP or EXPORT \

@@ -12,8 +12,8 @@ use super::step::Step;
 
 impl Step<'_> {
     pub(super) async fn postpone(&mut self) -> Result<()> {
-        let (schema, mut table) = self.own_table().await?;
-        self.settle_built(&mut table)?;
+        let (schema, mut table) = self.job_table().await?;
+        self.set_readable_since(&mut table)?;
         for index in &mut table.indexes {
             if self.job.subjobs.iter().any(|s| s.added_index() == Some(index.id)) {
                 index.building_job = None;

@@ -53,11 +53,12 @@ impl Step<'_> {
                 new.security = security.unwrap_or(new.security);
                 new.context.altered_micros = self.now_micros();
                 self.record_object(
-                    [old, &new].map(|one| ObjectDefinition::Routine(schema.clone(), Box::new(one.clone()))),
+                    [old, &new]
+                        .map(|version| ObjectDefinition::Routine(schema.clone(), Box::new(version.clone()))),
                 );
                 let program = DatabaseProgram::Routine(Arc::new(new));
                 self.names.put_program(self.txn, self.job.schema_id, program)?;
-                self.done(SchemaState::Public);
+                self.mark_done(SchemaState::Public);
                 Ok(())
             }
             ProgramAction::Drop {
@@ -66,10 +67,10 @@ impl Step<'_> {
                 if_exists,
             } => {
                 let Some(program) = view.program(&schema.lower, kind, &name.lower) else {
-                    return self.note_or_fail(if_exists, missing(kind, &schema, &name));
+                    return self.warn_or_fail(if_exists, missing(kind, &schema, &name));
                 };
                 self.names.drop_program(self.txn, program.id())?;
-                self.done(SchemaState::None);
+                self.mark_done(SchemaState::None);
                 Ok(())
             }
             ProgramAction::CreateTrigger {
@@ -110,12 +111,12 @@ impl Step<'_> {
         program: DatabaseProgram,
         if_not_exists: bool,
     ) -> Result<()> {
-        let schema = self.known_schema(schema).await?;
+        let schema = self.require_schema(schema).await?;
         if let Err(error) = check_name_is_free(view, &schema.name, &program) {
-            return self.note_or_fail(if_not_exists, error);
+            return self.warn_or_fail(if_not_exists, error);
         }
         self.add_program(&schema, program).await?;
-        self.done(SchemaState::Public);
+        self.mark_done(SchemaState::Public);
         Ok(())
     }
 
@@ -157,10 +158,10 @@ impl Step<'_> {
         let old = view.event(&schema.lower, &name.lower);
         let old = old.ok_or_else(|| missing(ProgramKind::Event, schema, name))?;
         let target = change.rename.as_ref().map_or(schema, |to| &to.schema);
-        let target = self.known_schema(target).await?;
+        let target = self.require_schema(target).await?;
         let mut new = altered_event(old, change);
-        let namesake = view.event(&target.name.lower, &new.name.lower);
-        if namesake.is_some_and(|other| other.id != new.id) {
+        let same_name = view.event(&target.name.lower, &new.name.lower);
+        if same_name.is_some_and(|other| other.id != new.id) {
             return Err(Error::event_exists(&new.name).into());
         }
         self.disable_if_replicated(&mut new);
@@ -170,7 +171,8 @@ impl Step<'_> {
         }
         let versions = [(schema, &**old), (&target.name, &new)];
         self.record_object(
-            versions.map(|(schema, one)| ObjectDefinition::Event(schema.clone(), Box::new(one.clone()))),
+            versions
+                .map(|(schema, version)| ObjectDefinition::Event(schema.clone(), Box::new(version.clone()))),
         );
         self.revise_event(new).await
     }
@@ -191,7 +193,7 @@ impl Step<'_> {
             Some(event) if event.revision == revision => self.names.drop_program(self.txn, event.id)?,
             _ => {}
         }
-        self.done(SchemaState::None);
+        self.mark_done(SchemaState::None);
         Ok(())
     }
 
@@ -200,7 +202,7 @@ impl Step<'_> {
         event.revision = self.names.new_id(self.txn).await?;
         let program = DatabaseProgram::Event(Arc::new(event));
         self.names.put_program(self.txn, self.job.schema_id, program)?;
-        self.done(SchemaState::Public);
+        self.mark_done(SchemaState::Public);
         Ok(())
     }
 
@@ -212,8 +214,8 @@ impl Step<'_> {
         position: Option<TriggerPosition>,
         if_not_exists: bool,
     ) -> Result<()> {
-        self.known_schema(&name.schema).await?;
-        let (schema, mut table) = self.known_base_table(name).await?;
+        self.require_schema(&name.schema).await?;
+        let (schema, mut table) = self.require_base_table(name).await?;
         self.job.table_id = table.id;
         if table.ends_with_transaction {
             return Err(Error::trigger_on_view_or_temporary(&name.table).into());
@@ -225,7 +227,7 @@ impl Step<'_> {
             }
             Some(_) => {
                 let note = Error::trigger_exists_on_table(&trigger.name, &name.schema, &name.table);
-                return self.note_or_fail(true, note.into());
+                return self.warn_or_fail(true, note.into());
             }
             None => {}
         }
@@ -233,7 +235,7 @@ impl Step<'_> {
         add_trigger(&mut table, trigger, position.as_ref())?;
         self.names.locks.need(table.id, LockMode::Write);
         self.names.update_table(self.txn, &schema, &table).await?;
-        self.done(SchemaState::Public);
+        self.mark_done(SchemaState::Public);
         Ok(())
     }
 
@@ -245,18 +247,18 @@ impl Step<'_> {
         if_exists: bool,
     ) -> Result<()> {
         let Some((owner, _)) = view.trigger(&table.schema.lower, &name.lower) else {
-            return self.note_or_fail(if_exists, Error::no_such_trigger().into());
+            return self.warn_or_fail(if_exists, Error::no_such_trigger().into());
         };
         // The privileges were checked, and the job was scheduled, for the table that the statement names.
         if owner.name.lower != table.table.lower {
             return Err(Error::table_changed().into());
         }
-        let (schema, mut table) = self.known_base_table(table).await?;
+        let (schema, mut table) = self.require_base_table(table).await?;
         self.job.table_id = table.id;
         table.triggers.retain(|trigger| trigger.name.lower != name.lower);
         self.names.locks.need(table.id, LockMode::Write);
         self.names.update_table(self.txn, &schema, &table).await?;
-        self.done(SchemaState::None);
+        self.mark_done(SchemaState::None);
         Ok(())
     }
 
@@ -273,7 +275,7 @@ impl Step<'_> {
         for (name, program) in programs {
             let schema = match new_schemas.iter().find(|new| new.name.lower == name.lower) {
                 Some(new) => new.clone(),
-                None => self.known_schema(&name).await?,
+                None => self.require_schema(&name).await?,
             };
             check_name_is_free(&view, &name, &program)?;
             self.add_recovered_program(&schema, program).await?;
@@ -298,7 +300,7 @@ impl Step<'_> {
             let is_taken = self
                 .names
                 .all_written()
-                .any(|(of, other)| *of == schema.id && other.trigger(name).is_some());
+                .any(|(schema_id, other)| *schema_id == schema.id && other.trigger(name).is_some());
             if is_taken || view.trigger(&schema.name.lower, name).is_some() {
                 refused.push(trigger);
             } else {

@@ -31,12 +31,12 @@ struct RetainedObject {
 
 /// Returns the oldest objects that together free `shortfall` bytes. Returns none if all of them together do
 /// not, because releasing them would lose data without making the store writable.
-fn to_release(mut retained: Vec<RetainedObject>, shortfall: u64) -> Vec<RetainedObject> {
-    retained.retain(|one| one.bytes > 0);
-    retained.sort_by_key(|one| (one.until_ms, one.table));
+fn choose_objects_to_release(mut retained: Vec<RetainedObject>, shortfall: u64) -> Vec<RetainedObject> {
+    retained.retain(|object| object.bytes > 0);
+    retained.sort_by_key(|object| (object.until_ms, object.table));
     let mut freed = 0;
-    let enough = retained.iter().position(|one| {
-        freed += one.bytes;
+    let enough = retained.iter().position(|object| {
+        freed += object.bytes;
         freed >= shortfall
     });
     retained.truncate(enough.map_or(0, |last| last + 1));
@@ -50,15 +50,15 @@ fn to_release(mut retained: Vec<RetainedObject>, shortfall: u64) -> Vec<Retained
 }
 
 impl Worker {
-    /// Releases the retained objects that have expired or whose disk space is needed. `short_since` is the
+    /// Releases the retained objects that have expired or whose disk space is needed. `shortage_since` is the
     /// caller's record of when the current shortage of disk space began.
-    pub(super) async fn release_retained(&self, short_since: &mut Option<Instant>) -> Result<()> {
+    pub(super) async fn release_retained(&self, shortage_since: &mut Option<Instant>) -> Result<()> {
         let now_ms = self.store.timestamp().await?.millis();
-        let early = self.released_for_space(short_since).await?;
+        let early = self.released_for_space(shortage_since).await?;
         let tables: BTreeSet<TableId> = early
             .iter()
-            .filter(|one| !one.is_index)
-            .map(|one| one.table)
+            .filter(|object| !object.is_index)
+            .map(|object| object.table)
             .collect();
         self.purge_dropped(|dropped| dropped.until_ms <= now_ms || tables.contains(&dropped.table.id))
             .await?;
@@ -68,13 +68,18 @@ impl Worker {
         let mut retaining: Vec<_> = view.all_tables().filter(|table| retains(table)).collect();
         retaining.sort_by_key(|table| table.id);
         for table in retaining {
-            let released = early.iter().filter(|one| one.is_index && one.table == table.id);
-            let until_ms = released.map(|one| one.until_ms).fold(now_ms, u64::max);
+            let released = early
+                .iter()
+                .filter(|object| object.is_index && object.table == table.id);
+            let until_ms = released.map(|object| object.until_ms).fold(now_ms, u64::max);
             let is_due = table
                 .retained_indexes
                 .iter()
-                .any(|kept| kept.until_ms <= until_ms)
-                || table.kept_columns.iter().any(|kept| kept.until_ms <= now_ms);
+                .any(|retained_object| retained_object.until_ms <= until_ms)
+                || table
+                    .kept_columns
+                    .iter()
+                    .any(|retained_object| retained_object.until_ms <= now_ms);
             if let Some(schema) = view.schema_of(table.id).filter(|_| is_due) {
                 let name = TableName {
                     schema: schema.name.clone(),
@@ -129,21 +134,21 @@ impl Worker {
     }
 
     /// Chooses the retained objects to release early because the disk is full, and logs a warning for each.
-    async fn released_for_space(&self, short_since: &mut Option<Instant>) -> Result<Vec<RetainedObject>> {
+    async fn released_for_space(&self, shortage_since: &mut Option<Instant>) -> Result<Vec<RetainedObject>> {
         let shortfall = self.store.disk_shortfall();
         if shortfall == 0 {
-            *short_since = None;
+            *shortage_since = None;
             return Ok(Vec::new());
         }
-        if short_since.get_or_insert_with(Instant::now).elapsed() < SHORTAGE_GRACE {
+        if shortage_since.get_or_insert_with(Instant::now).elapsed() < SHORTAGE_GRACE {
             return Ok(Vec::new());
         }
-        *short_since = Some(Instant::now());
-        let released = to_release(self.retained().await?, shortfall);
-        for one in &released {
+        *shortage_since = Some(Instant::now());
+        let released = choose_objects_to_release(self.retained().await?, shortfall);
+        for retained in &released {
             tracing::warn!(
-                object = one.name,
-                bytes = one.bytes,
+                object = retained.name,
+                bytes = retained.bytes,
                 shortfall,
                 "the disk is full: a dropped object is deleted before its undo window ends"
             );
@@ -165,19 +170,25 @@ impl Worker {
         }
         let view = self.catalog.view();
         for table in view.all_tables() {
-            for kept in &table.retained_indexes {
+            for retained_object in &table.retained_indexes {
                 let range = |id| {
-                    let (start, end) = index_range(id, kept.index.id);
+                    let (start, end) = index_range(id, retained_object.index.id);
                     KeyRange::new(start, end)
                 };
                 all.push(RetainedObject {
-                    until_ms: kept.until_ms,
+                    until_ms: retained_object.until_ms,
                     bytes: self
-                        .bytes_in(table.ids_of_index(&kept.index).into_iter().map(range).collect())
+                        .bytes_in(
+                            table
+                                .ids_of_index(&retained_object.index)
+                                .into_iter()
+                                .map(range)
+                                .collect(),
+                        )
                         .await?,
                     table: table.id,
                     is_index: true,
-                    name: format!("index {} of table {}", kept.index.name, table.name),
+                    name: format!("index {} of table {}", retained_object.index.name, table.name),
                 });
             }
         }
@@ -206,7 +217,7 @@ fn the_oldest_objects_that_suffice_are_released() {
             is_index: false,
             name: String::new(),
         });
-        let released = to_release(retained.collect(), shortfall);
+        let released = choose_objects_to_release(retained.collect(), shortfall);
         released.iter().map(|one| one.table).collect()
     };
     assert_eq!(released(&[50, 50, 50], 40), [0]);

@@ -56,10 +56,10 @@ impl Step<'_> {
         let Some(column) = self.job.subjobs.iter().find_map(SubJob::new_numbered_column) else {
             return Ok(true);
         };
-        let (_, greatest) = column.field_type.integer_range();
-        let fits = |handle| matches!(handle, Handle::Int(id) if id > 0 && id as u64 <= greatest);
+        let (_, max_id) = column.field_type.integer_range();
+        let fits = |handle| matches!(handle, Handle::Int(id) if id > 0 && id as u64 <= max_id);
         let handles = row_handles(self.txn.store(), self.job.table_id, self.txn.start_ts()).await?;
-        Ok(handles.is_none_or(|(least, last)| fits(least) && fits(last)))
+        Ok(handles.is_none_or(|(first, last)| fits(first) && fits(last)))
     }
 
     /// Starts a copy in place of the publish step, and returns whether it did. This happens if new row ids have
@@ -73,11 +73,11 @@ impl Step<'_> {
         if self.job.statement.is_exchange() {
             return self.begin_exchange().await.map(|()| true);
         }
-        let (schema, mut table) = self.own_table().await?;
+        let (schema, mut table) = self.job_table().await?;
         begin_renumbering(&mut table, &mut self.job.subjobs, self.job.id)?;
         self.plan_rekeying(&mut table).await?;
         self.names.update_table(self.txn, &schema, &table).await?;
-        self.job.follow(JobPlan::Rekey);
+        self.job.start_plan(JobPlan::Rekey);
         Ok(true)
     }
 
@@ -89,7 +89,7 @@ impl Step<'_> {
     /// Adds the destination of the job's copy to its table. The stages of a repartitioning then fill it. Its
     /// unique keys need no reconciliation, because the table has a complete index for each of them by now.
     pub(super) async fn prepare_copy(&mut self) -> Result<()> {
-        let (schema, mut table) = self.own_table().await?;
+        let (schema, mut table) = self.job_table().await?;
         let converts = self.job.statement.is_exchange();
         let (source, mut target) = match self.clustered(&table)? {
             Some(clustered) => (table.id, clustered),
@@ -154,14 +154,14 @@ impl Step<'_> {
         let handles = row_handles(self.txn.store(), table.id, self.txn.start_ts()).await?;
         match (numbered, &handles) {
             (_, None) | (Some(_), _) => {}
-            (None, Some((_, Handle::Int(greatest)))) => {
-                if *greatest == i64::MAX {
+            (None, Some((_, Handle::Int(max_id)))) => {
+                if *max_id == i64::MAX {
                     return Err(DdlError::unsupported(format!(
-                        "drop of a clustered primary key that contains the value {greatest}: no row ids \
+                        "drop of a clustered primary key that contains the value {max_id}: no row ids \
                          would remain for new rows"
                     )));
                 }
-                let last = u64::try_from(*greatest).unwrap_or(0);
+                let last = u64::try_from(*max_id).unwrap_or(0);
                 Meta::new(self.txn).set_row_id(schema.id, table.id, last).await?;
             }
             (None, Some(_)) => Meta::new(self.txn).set_row_id(schema.id, table.id, 0).await?,

@@ -32,7 +32,7 @@ impl Step<'_> {
             let new = schemas.iter().find(|new| new.name.lower == schema.lower);
             let schema = match new {
                 Some(new) => new.clone(),
-                None => self.known_schema(&schema).await?,
+                None => self.require_schema(&schema).await?,
             };
             if self.names.table(self.txn, &schema, &table.name).await?.is_some() {
                 let name = table.name.original;
@@ -54,11 +54,11 @@ impl Step<'_> {
             if !self.adopt_triggers(&schema, &mut table).await?.is_empty() {
                 return Err(ilmenite_error::Error::trigger_exists().into());
             }
-            self.adopt(&schema, &mut table).await?;
+            self.link_unresolved_children(&schema, &mut table).await?;
             self.names.create_table(self.txn, &schema, &table).await?;
         }
         self.adopt_programs(&schemas, adopt.programs).await?;
-        self.done(SchemaState::Public);
+        self.mark_done(SchemaState::Public);
         Ok(())
     }
 
@@ -69,14 +69,14 @@ impl Step<'_> {
             schema: copy.schema,
             table: table.name.clone(),
         };
-        let (schema, old) = self.known_base_table(&name).await?;
+        let (schema, old) = self.require_base_table(&name).await?;
         if old.update_ts != table.update_ts {
             return Err(ilmenite_error::Error::table_changed().into());
         }
         let mut meta = Meta::new(self.txn);
         let last_auto_id = meta.auto_id(schema.id, old.id).await?;
         meta.adopt_private(schema.id, &table, copy.row_ids).await?;
-        let given_out = last_auto_id.max((table.auto_inc_id as u64).saturating_sub(1));
+        let allocated = last_auto_id.max((table.auto_inc_id as u64).saturating_sub(1));
         table.update_ts = self.txn.start_ts().0;
         // The foreign keys get new ids, so that they are not matched with the old table's by column id.
         table.foreign_keys.max_id += old.foreign_keys.max_id;
@@ -86,14 +86,14 @@ impl Step<'_> {
         self.job.schema_id = schema.id;
         self.replace_table(&schema, &old, &mut table).await?;
         self.names
-            .set_auto_id(self.txn, &schema, &table, Some(given_out))
+            .set_auto_id(self.txn, &schema, &table, Some(allocated))
             .await?;
-        self.done(SchemaState::Public);
+        self.mark_done(SchemaState::Public);
         Ok(())
     }
 
     pub(super) async fn create_view(&mut self, create: CreateView) -> Result<()> {
-        let schema = self.known_schema(&create.schema).await?;
+        let schema = self.require_schema(&create.schema).await?;
         let mut view = create.view;
         let name = TableName {
             schema: create.schema,
@@ -127,13 +127,13 @@ impl Step<'_> {
             }
         }
         self.job.table_id = view.id;
-        self.done(SchemaState::Public);
+        self.mark_done(SchemaState::Public);
         Ok(())
     }
 
     fn record_view_or_sequence(&mut self, schema: &SchemaInfo, versions: [TableInfo; 2]) {
         self.record_object(
-            versions.map(|one| ObjectDefinition::ViewOrSequence(schema.name.clone(), Box::new(one))),
+            versions.map(|version| ObjectDefinition::ViewOrSequence(schema.name.clone(), Box::new(version))),
         );
     }
 
@@ -163,12 +163,12 @@ impl Step<'_> {
         options: &SequenceOptions,
         if_not_exists: bool,
     ) -> Result<()> {
-        let schema = self.known_schema(&name.schema).await?;
+        let schema = self.require_schema(&name.schema).await?;
         check_table_name(&name.table.original)?;
         self.job.schema_id = schema.id;
         if self.names.table(self.txn, &schema, &name.table).await?.is_some() {
             let name = name.table.original.clone();
-            return self.note_or_fail(if_not_exists, DdlError::TableExists { name });
+            return self.warn_or_fail(if_not_exists, DdlError::TableExists { name });
         }
         let mut sequence = define_sequence(name, None, options)?;
         sequence.counter = Meta::new(self.txn).begin_sequence(0).await?;
@@ -214,7 +214,7 @@ impl Step<'_> {
         };
         self.job.table_id = table.id;
         self.names.create_table(self.txn, &schema, &table).await?;
-        self.done(SchemaState::Public);
+        self.mark_done(SchemaState::Public);
         Ok(())
     }
 
@@ -227,7 +227,7 @@ impl Step<'_> {
         if_exists: bool,
     ) -> Result<()> {
         let Some((schema, mut table)) = self.find_table(name).await? else {
-            return self.note_or_fail(if_exists, ilmenite_error::Error::unknown_sequence(name).into());
+            return self.warn_or_fail(if_exists, ilmenite_error::Error::unknown_sequence(name).into());
         };
         check_kind(name, &table, "SEQUENCE")?;
         self.job.schema_id = schema.id;
@@ -241,13 +241,13 @@ impl Step<'_> {
         // Nodes reserve sequence values in blocks, and the last block may extend past the end of the
         // sequence, so the count of used values is capped.
         let taken = taken.min(old.count());
-        let behind = |taken| old.value(taken).saturating_add(old.increment);
+        let value_after = |taken| old.value(taken).saturating_add(old.increment);
         let first = match (options.restart, taken) {
             (true, _) => options.restart_with.unwrap_or(new.start),
             // An earlier ALTER SEQUENCE has reset the count, so only `first` shows that values were used.
             (false, 0) if options.start.is_some() && old.first == old.start => new.start,
             (false, 0) => old.first,
-            (false, taken) => behind(taken),
+            (false, taken) => value_after(taken),
         };
         // New bounds can leave the next value before the start of the range, so it is clamped. A value past
         // the end makes the sequence cycle or run out.
@@ -267,7 +267,7 @@ impl Step<'_> {
             self.record_view_or_sequence(&schema, [before, table.clone()]);
         }
         self.names.update_table(self.txn, &schema, &table).await?;
-        self.done(SchemaState::Public);
+        self.mark_done(SchemaState::Public);
         Ok(())
     }
 
@@ -327,7 +327,7 @@ impl Step<'_> {
             self.job.table_id = table.id;
             self.delete_table(schema, table).await?;
         }
-        self.done(SchemaState::None);
+        self.mark_done(SchemaState::None);
         Ok(())
     }
 }

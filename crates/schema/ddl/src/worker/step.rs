@@ -35,7 +35,7 @@ impl<'a> Step<'a> {
         }
     }
 
-    pub(super) fn dry(txn: &'a mut Transaction, names: StepCatalog, job: &'a mut Job) -> Self {
+    pub(super) fn for_dry_run(txn: &'a mut Transaction, names: StepCatalog, job: &'a mut Job) -> Self {
         Step {
             txn,
             names,
@@ -58,21 +58,21 @@ impl<'a> Step<'a> {
                 table = Some(self.advance_indexes(SchemaState::WriteReorganization).await?)
             }
             StepAction::StartValidation | StepAction::StartNumbering | StepAction::StartFinish => {
-                table = Some(self.table_built().await?)
+                table = Some(self.task_table().await?)
             }
             StepAction::Barrier => self.touch_table().await?,
             StepAction::Postpone => self.postpone().await?,
-            StepAction::AddForeignKeys => self.add_waiting_foreign_keys().await?,
+            StepAction::AddForeignKeys => self.add_deferred_foreign_keys().await?,
             StepAction::AllocateNumbers => self.allocate_numbers().await?,
             StepAction::EndNumbering => self.end_numbering().await?,
             StepAction::PrepareCopy => self.prepare_copy().await?,
             StepAction::SwitchTable => self.switch_table().await?,
             StepAction::Unlock => self.unlock().await?,
             StepAction::Publish => self.publish().await?,
-            StepAction::Drop => self.drop_further().await?,
+            StepAction::Drop => self.advance_drop().await?,
             StepAction::BeginRollback => self.begin_rollback().await?,
-            StepAction::RollBack => self.roll_back_further().await?,
-            StepAction::RollBackAtOnce => self.roll_back_immediately().await?,
+            StepAction::RollBack => self.advance_rollback().await?,
+            StepAction::RollBackImmediately => self.roll_back_immediately().await?,
             StepAction::FillDefaults | StepAction::JobOnly => {}
         }
         if action.ends_stage() {
@@ -98,7 +98,7 @@ impl<'a> Step<'a> {
                     let error = DdlError::DatabaseExists {
                         name: name.original.clone(),
                     };
-                    return self.note_or_fail(if_not_exists, error);
+                    return self.warn_or_fail(if_not_exists, error);
                 }
                 let new = NewDatabase {
                     name,
@@ -106,23 +106,25 @@ impl<'a> Step<'a> {
                     collate,
                 };
                 self.job.schema_id = self.create_schema(new).await?.id;
-                self.done(SchemaState::Public);
+                self.mark_done(SchemaState::Public);
             }
             DdlStatement::AlterDatabase {
                 name,
                 charset,
                 collate,
             } => {
-                let old = self.known_schema(&name).await?;
+                let old = self.require_schema(&name).await?;
                 let info = SchemaInfo {
                     charset,
                     collate,
                     ..old.clone()
                 };
-                self.record_object([old, info.clone()].map(|one| ObjectDefinition::Database(Box::new(one))));
+                self.record_object(
+                    [old, info.clone()].map(|version| ObjectDefinition::Database(Box::new(version))),
+                );
                 self.job.schema_id = info.id;
                 self.names.update_schema(self.txn, &info).await?;
-                self.done(SchemaState::Public);
+                self.mark_done(SchemaState::Public);
             }
             DdlStatement::DropDatabase { name, if_exists } => self.drop_database(&name, if_exists).await?,
             DdlStatement::CreateTable(create) => self.create_table(&create).await?,
@@ -131,7 +133,7 @@ impl<'a> Step<'a> {
                 like,
                 if_not_exists,
             } => {
-                let (_, like) = self.known_base_table(&like).await?;
+                let (_, like) = self.require_base_table(&like).await?;
                 let copy = copy_table(&like, &table.table)?;
                 self.add_table(&table, copy, if_not_exists).await?;
             }
@@ -170,7 +172,7 @@ impl<'a> Step<'a> {
                 }
                 let tables = ilmenite_alter::schema::net_renames(self.names.view(), &renames);
                 self.record_undo(vec![ilmenite_alter::ReversibleChange::RenameTables(tables)]);
-                self.done(SchemaState::Public);
+                self.mark_done(SchemaState::Public);
             }
             DdlStatement::AlterTable { table, actions } => self.begin_alter(&table, &actions).await?,
             DdlStatement::LockTables { .. }
@@ -200,18 +202,18 @@ impl<'a> Step<'a> {
             let error = DdlError::DropUnknownDatabase {
                 name: name.original.clone(),
             };
-            return self.note_or_fail(if_exists, error);
+            return self.warn_or_fail(if_exists, error);
         };
         self.job.schema_id = info.id;
         let tables = self.names.tables(self.txn, info.id).await?;
-        let going: Vec<_> = tables.into_iter().map(|table| (info.clone(), table)).collect();
-        self.check_unreferenced(&going).await?;
-        for (_, table) in &going {
+        let dropped: Vec<_> = tables.into_iter().map(|table| (info.clone(), table)).collect();
+        self.check_unreferenced(&dropped).await?;
+        for (_, table) in &dropped {
             self.delete_table(&info, table).await?;
         }
         self.drop_programs(&info).await?;
         self.names.drop_schema(self.txn, info.id).await?;
-        self.done(SchemaState::None);
+        self.mark_done(SchemaState::None);
         Ok(())
     }
 
@@ -220,7 +222,7 @@ impl<'a> Step<'a> {
         self.names.finish(self.txn, self.job).await
     }
 
-    pub(super) fn done(&mut self, state: SchemaState) {
+    pub(super) fn mark_done(&mut self, state: SchemaState) {
         self.job.schema_state = state;
         self.job.state = JobState::Done;
         self.job.stage = JobStage::Finish;
@@ -228,7 +230,7 @@ impl<'a> Step<'a> {
 
     /// Returns `error`, unless `lenient` is set for `IF [NOT] EXISTS`. In that case the error becomes a note,
     /// and the job finishes without a change.
-    pub(super) fn note_or_fail(&mut self, lenient: bool, error: DdlError) -> Result<()> {
+    pub(super) fn warn_or_fail(&mut self, lenient: bool, error: DdlError) -> Result<()> {
         if !lenient {
             return Err(error);
         }
@@ -236,24 +238,24 @@ impl<'a> Step<'a> {
             code: error.code(),
             message: error.to_string(),
         });
-        self.done(SchemaState::None);
+        self.mark_done(SchemaState::None);
         Ok(())
     }
 
-    pub(super) async fn known_schema(&mut self, name: &ilmenite_catalog::Name) -> Result<SchemaInfo> {
+    pub(super) async fn require_schema(&mut self, name: &ilmenite_catalog::Name) -> Result<SchemaInfo> {
         let unknown = || DdlError::UnknownDatabase {
             name: name.original.clone(),
         };
         self.names.schema(self.txn, name).await?.ok_or_else(unknown)
     }
 
-    pub(super) async fn known_table(&mut self, name: &TableName) -> Result<(SchemaInfo, TableInfo)> {
+    pub(super) async fn require_table(&mut self, name: &TableName) -> Result<(SchemaInfo, TableInfo)> {
         self.find_table(name).await?.ok_or_else(|| unknown_table(name))
     }
 
     /// Looks up a base table. Fails with error 1347 if the name refers to a view or a sequence.
-    pub(super) async fn known_base_table(&mut self, name: &TableName) -> Result<(SchemaInfo, TableInfo)> {
-        let (schema, table) = self.known_table(name).await?;
+    pub(super) async fn require_base_table(&mut self, name: &TableName) -> Result<(SchemaInfo, TableInfo)> {
+        let (schema, table) = self.require_table(name).await?;
         check_kind(name, &table, "BASE TABLE")?;
         Ok((schema, table))
     }
@@ -268,7 +270,7 @@ impl<'a> Step<'a> {
 
     /// Removes the table from the schema, and arranges for the eventual deletion of its data.
     pub(super) async fn delete_table(&mut self, schema: &SchemaInfo, table: &TableInfo) -> Result<()> {
-        self.untie(table).await?;
+        self.unlink_foreign_keys(table).await?;
         if let Some(sequence) = &table.sequence {
             Meta::new(self.txn).end_sequence(sequence.counter).await?;
         }
@@ -278,8 +280,8 @@ impl<'a> Step<'a> {
 
     async fn rename(&mut self, from: &TableName, to: &TableName) -> Result<()> {
         check_table_name(&to.table.original)?;
-        let (old_schema, mut table) = self.known_table(from).await?;
-        let new_schema = self.known_schema(&to.schema).await?;
+        let (old_schema, mut table) = self.require_table(from).await?;
+        let new_schema = self.require_schema(&to.schema).await?;
         if let Some(other) = self.names.table(self.txn, &new_schema, &to.table).await?
             && other.id != table.id
         {
@@ -308,7 +310,7 @@ impl<'a> Step<'a> {
 
     /// Fails if a table other than the job's `table` is already named `to`, or if the table cannot move there.
     pub(super) async fn check_rename(&mut self, table: &TableInfo, to: &TableName) -> Result<()> {
-        let schema = self.known_schema(&to.schema).await?;
+        let schema = self.require_schema(&to.schema).await?;
         check_triggers_stay(table, schema.id != self.job.schema_id)?;
         match self.names.table(self.txn, &schema, &to.table).await? {
             Some(other) if other.id != table.id => Err(DdlError::TableExists {
@@ -319,9 +321,9 @@ impl<'a> Step<'a> {
     }
 
     /// Reads the current definition of the job's table by id.
-    pub(super) async fn own_table(&mut self) -> Result<(SchemaInfo, TableInfo)> {
+    pub(super) async fn job_table(&mut self) -> Result<(SchemaInfo, TableInfo)> {
         let (schema_id, table_id) = (self.job.schema_id, self.job.table_id);
-        let gone = || {
+        let missing = || {
             DdlError::bug(format!(
                 "table {table_id} was not found while job {} is changing it",
                 self.job.id
@@ -331,18 +333,18 @@ impl<'a> Step<'a> {
             .names
             .schema_by_id(self.txn, schema_id)
             .await?
-            .ok_or_else(gone)?;
+            .ok_or_else(missing)?;
         let table = self
             .names
             .table_by_id(self.txn, schema_id, table_id)
             .await?
-            .ok_or_else(gone)?;
+            .ok_or_else(missing)?;
         Ok((schema, table))
     }
 
     /// Moves the indexes being built, or the new partitioning, to `state`. Returns the updated table.
     async fn advance_indexes(&mut self, state: SchemaState) -> Result<TableInfo> {
-        let (schema, mut table) = self.own_table().await?;
+        let (schema, mut table) = self.job_table().await?;
         for index in &mut table.indexes {
             if self.job.subjobs.iter().any(|s| s.added_index() == Some(index.id)) {
                 index.state = state;
@@ -359,14 +361,14 @@ impl<'a> Step<'a> {
     /// Writes a new version of the table with an unchanged definition, as a barrier. Once the job has waited
     /// for this version, every earlier transaction on the table has ended.
     async fn touch_table(&mut self) -> Result<()> {
-        let (schema, table) = self.own_table().await?;
+        let (schema, table) = self.job_table().await?;
         self.names.update_table(self.txn, &schema, &table).await?;
         Ok(())
     }
 
     pub(super) async fn publish(&mut self) -> Result<()> {
         if let Some(filled) = self.job.shadow_table.take() {
-            return self.take_place(*filled).await;
+            return self.publish_shadow_table(*filled).await;
         } else if self.job.imports_in_place() {
             return self.publish_in_place().await;
         }
@@ -375,7 +377,7 @@ impl<'a> Step<'a> {
         } else if self.job.statement.is_exchange() {
             return self.exchange().await;
         }
-        let (schema, mut table) = self.own_table().await?;
+        let (schema, mut table) = self.job_table().await?;
         if table.state != SchemaState::Public {
             // The table is not public, so this is a CREATE TABLE with foreign keys, and this step makes the
             // table public.
@@ -383,7 +385,7 @@ impl<'a> Step<'a> {
             table.state = SchemaState::Public;
             self.update_foreign_keys(&schema, &before, &mut table).await?;
             self.names.update_table(self.txn, &schema, &table).await?;
-            self.done(SchemaState::Public);
+            self.mark_done(SchemaState::Public);
             return Ok(());
         }
         self.publish_to(schema, table).await
@@ -391,7 +393,7 @@ impl<'a> Step<'a> {
 
     /// Sets the earliest snapshot at which each built index is readable. For unique indexes, it also
     /// schedules the deletion of the keys that DML recorded during the build.
-    pub(super) fn settle_built(&mut self, table: &mut TableInfo) -> Result<()> {
+    pub(super) fn set_readable_since(&mut self, table: &mut TableInfo) -> Result<()> {
         if self.job.snapshot == Timestamp::ZERO {
             // The job has no snapshot, so either it built no index, or it already finalized its indexes when
             // it began waiting for `ADMIN COMPLETE DDL JOBS`. An index that has just taken over a shadow's
@@ -427,10 +429,10 @@ impl<'a> Step<'a> {
 
     /// Moves the objects that the statement drops one schema state closer to removal. The last step schedules
     /// their data for deletion.
-    pub(super) async fn drop_further(&mut self) -> Result<()> {
-        let (schema, mut table) = self.own_table().await?;
+    pub(super) async fn advance_drop(&mut self) -> Result<()> {
+        let (schema, mut table) = self.job_table().await?;
         let reached = drop_step(&mut table, &self.job.subjobs)?;
-        let adds = self.job.adds();
+        let adds = self.job.adds_index_or_column();
         if let Some(state) = reached {
             self.names.update_table(self.txn, &schema, &table).await?;
             if !adds {
@@ -446,7 +448,7 @@ impl<'a> Step<'a> {
                 .collect();
             self.delete_indexes(&table, &dropped)?;
             let state = self.job.schema_state;
-            self.done(if adds { SchemaState::Public } else { state });
+            self.mark_done(if adds { SchemaState::Public } else { state });
         }
         Ok(())
     }
@@ -477,7 +479,7 @@ impl<'a> Step<'a> {
         } else if self.job.statement.is_exchange() {
             return self.roll_back_exchange().await;
         }
-        let (schema, mut table) = self.own_table().await?;
+        let (schema, mut table) = self.job_table().await?;
         if table.state != SchemaState::Public {
             return self.roll_back_create_table(&schema, &table).await;
         }
@@ -494,8 +496,8 @@ impl<'a> Step<'a> {
 
     /// Moves the added objects one schema state closer to removal. The last step schedules the entries
     /// already written for deletion.
-    pub(super) async fn roll_back_further(&mut self) -> Result<()> {
-        let (schema, mut table) = self.own_table().await?;
+    pub(super) async fn advance_rollback(&mut self) -> Result<()> {
+        let (schema, mut table) = self.job_table().await?;
         let reached = rollback_step(&mut table, &self.job.subjobs)?;
         if reached.is_some() {
             self.names.update_table(self.txn, &schema, &table).await?;
@@ -522,7 +524,7 @@ impl<'a> Step<'a> {
         } else if self.job.statement.is_exchange() {
             return self.roll_back_exchange().await;
         }
-        let (schema, mut table) = self.own_table().await?;
+        let (schema, mut table) = self.job_table().await?;
         if table.state != SchemaState::Public {
             return self.roll_back_create_table(&schema, &table).await;
         }

@@ -40,11 +40,11 @@ pub(super) struct StepCatalog {
 
 impl StepCatalog {
     pub(super) fn new(catalog: &Catalog, job: &Job) -> Self {
-        StepCatalog::over(catalog.view(), job)
+        StepCatalog::with_view(catalog.view(), job)
     }
 
     /// Resolves names in `view`, which may be a simulated schema.
-    pub(super) fn over(view: Arc<SchemaView>, job: &Job) -> Self {
+    pub(super) fn with_view(view: Arc<SchemaView>, job: &Job) -> Self {
         StepCatalog {
             locks: StepLocks::new(view.clone(), job),
             view,
@@ -61,21 +61,34 @@ impl StepCatalog {
     }
 
     /// Allocates new ids for a table and all its partitions.
-    pub(super) async fn number(&self, txn: &mut Transaction, table: &mut TableInfo) -> Result<()> {
+    pub(super) async fn assign_ids(&self, txn: &mut Transaction, table: &mut TableInfo) -> Result<()> {
         table.id = self.new_id(txn).await?;
-        for one in table.partition.iter_mut().flat_map(|of| &mut of.definitions) {
-            one.id = 0;
+        for definition in table
+            .partition
+            .iter_mut()
+            .flat_map(|partitioning| &mut partitioning.definitions)
+        {
+            definition.id = 0;
         }
-        self.number_partitions(txn, table).await
+        self.assign_partition_ids(txn, table).await
     }
 
     /// Allocates ids for the table's partitions that have none.
-    pub(super) async fn number_partitions(&self, txn: &mut Transaction, table: &mut TableInfo) -> Result<()> {
-        let definitions = table.partition.iter_mut().flat_map(|of| &mut of.definitions);
-        let new: Vec<_> = definitions.filter(|one| one.id == 0).collect();
+    pub(super) async fn assign_partition_ids(
+        &self,
+        txn: &mut Transaction,
+        table: &mut TableInfo,
+    ) -> Result<()> {
+        let definitions = table
+            .partition
+            .iter_mut()
+            .flat_map(|partitioning| &mut partitioning.definitions);
+        let new: Vec<_> = definitions.filter(|definition| definition.id == 0).collect();
         if !new.is_empty() {
             let first = Meta::new(txn).alloc_global_ids(new.len() as i64).await?;
-            new.into_iter().zip(first..).for_each(|(one, id)| one.id = id);
+            new.into_iter()
+                .zip(first..)
+                .for_each(|(definition, id)| definition.id = id);
         }
         Ok(())
     }
@@ -154,13 +167,13 @@ impl StepCatalog {
 
     /// Returns whether a table in `schema` other than `table` has a foreign key named `name`.
     pub(super) fn has_foreign_key(&self, schema: SchemaId, table: TableId, name: &Name) -> bool {
-        let has_it = |other: &TableInfo| {
+        let has_key = |other: &TableInfo| {
             let mut keys = other.foreign_keys.own.iter();
             other.id != table && keys.any(|key| key.name.lower == name.lower)
         };
         let mut known = self.view.tables_with_foreign_key(schema, name);
         known.any(|other| other != table && !self.tables.contains_key(&other))
-            || self.written(schema).any(has_it)
+            || self.written(schema).any(has_key)
     }
 
     /// Returns the schema from before this step.
@@ -226,13 +239,13 @@ impl StepCatalog {
     /// Returns the tables in `schema` that this step has written and not dropped.
     fn written(&self, schema: SchemaId) -> impl Iterator<Item = &TableInfo> {
         self.all_written()
-            .filter(move |(of, _)| *of == schema)
+            .filter(move |(schema_id, _)| *schema_id == schema)
             .map(|(_, table)| table)
     }
 
     /// Returns the tables that have a foreign key referencing the given table name. It is called when a table
     /// is created or renamed, to link the foreign keys that had no parent table until then.
-    pub(super) fn waiting_for(&self, schema: &Name, table: &Name) -> Vec<TableId> {
+    pub(super) fn tables_referencing(&self, schema: &Name, table: &Name) -> Vec<TableId> {
         self.view.tables_referencing(schema, table).collect()
     }
 
@@ -319,7 +332,7 @@ impl StepCatalog {
     ) -> Result<()> {
         // An exclusive lock is needed because the name will refer to another table or to none.
         self.locks.need(table.id, LockMode::Write);
-        self.locks.table_gone(table.id, None);
+        self.locks.record_removed_table(table.id, None);
         Meta::new(txn).delete_table(schema.id, table.id)?;
         self.table_changed(schema.id, table.id, None, 0);
         Ok(())
@@ -361,46 +374,46 @@ impl StepCatalog {
             let column = columns.find(|column| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT));
             column.map(ColumnInfo::lineage)
         };
-        let (was, is) = (auto_column(before), auto_column(table));
-        let mut asked = None;
+        let (old_column, new_column) = (auto_column(before), auto_column(table));
+        let mut requested = None;
         for subjob in subjobs {
             match subjob.action {
                 AlterAction::AutoIncrement(next) => {
                     table.auto_inc_id = next;
-                    asked = Some((next as u64).max(1) - 1);
+                    requested = Some((next as u64).max(1) - 1);
                 }
                 AlterAction::AutoIdCache(_) => self.auto_ids = true,
                 _ => {}
             }
         }
-        let is_moved = is.is_some() && is != was;
-        if !is_moved && asked.is_none() {
+        let is_moved = new_column.is_some() && new_column != old_column;
+        if !is_moved && requested.is_none() {
             return Ok(());
         }
         let last = Meta::new(txn).auto_id(schema.id, table.id).await?;
-        if is_moved || asked.is_some_and(|asked| asked < last) {
+        if is_moved || requested.is_some_and(|requested| requested < last) {
             self.locks.need(before.id, LockMode::Write);
         }
         // Setting the counter also makes nodes discard their cached blocks of AUTO_INCREMENT values. Those
         // blocks may overlap values that already exist in a column that has just become AUTO_INCREMENT.
-        let given_out = asked.unwrap_or(if was.is_some() { last } else { 0 });
-        self.set_auto_id(txn, schema, table, Some(given_out)).await
+        let allocated = requested.unwrap_or(if old_column.is_some() { last } else { 0 });
+        self.set_auto_id(txn, schema, table, Some(allocated)).await
     }
 
-    /// Sets the AUTO_INCREMENT counter to the greater of `given_out` and the largest existing value. If
-    /// `given_out` is `None`, the counter is only raised to the largest existing value.
+    /// Sets the AUTO_INCREMENT counter to the greater of `allocated` and the largest existing value. If
+    /// `allocated` is `None`, the counter is only raised to the largest existing value.
     pub(super) async fn set_auto_id(
         &mut self,
         txn: &mut Transaction,
         schema: &SchemaInfo,
         table: &TableInfo,
-        given_out: Option<u64>,
+        allocated: Option<u64>,
     ) -> Result<()> {
-        let greatest = max_auto_id(txn.store(), table, txn.start_ts()).await?;
+        let max_id = max_auto_id(txn.store(), table, txn.start_ts()).await?;
         let mut meta = Meta::new(txn);
         let last = meta.auto_id(schema.id, table.id).await?;
-        let wanted = greatest.max(given_out.unwrap_or(last));
-        if wanted != last || given_out.is_some() {
+        let wanted = max_id.max(allocated.unwrap_or(last));
+        if wanted != last || allocated.is_some() {
             meta.set_auto_id(schema.id, table.id, wanted).await?;
             self.auto_ids = true;
         }
@@ -409,7 +422,7 @@ impl StepCatalog {
 
     /// Raises the table's row id counter above the rows stored under `id`, the table or partition that has
     /// just received rows.
-    pub(super) async fn follow_rows(
+    pub(super) async fn raise_row_id_counter(
         &mut self,
         txn: &mut Transaction,
         schema: &SchemaInfo,
@@ -421,9 +434,9 @@ impl StepCatalog {
             true => None,
             false => row_handles(txn.store(), id, ts).await?,
         };
-        if let Some(greatest) = handles.and_then(|(_, last)| last.row_id()) {
-            let greatest = u64::try_from(greatest).unwrap_or(0);
-            Meta::new(txn).raise_row_id(schema.id, table.id, greatest).await?;
+        if let Some(max_id) = handles.and_then(|(_, last)| last.row_id()) {
+            let max_id = u64::try_from(max_id).unwrap_or(0);
+            Meta::new(txn).raise_row_id(schema.id, table.id, max_id).await?;
             self.auto_ids = true;
         }
         Ok(())
@@ -433,23 +446,26 @@ impl StepCatalog {
     /// id, which can happen after EXCHANGE PARTITION. It reserves a separate id range for each partition by
     /// raising the row id counter, and returns the size of each range (the previous counter value). Returns
     /// `None` if row ids cannot collide.
-    pub(super) async fn part_row_ids(
+    pub(super) async fn prepare_row_id_renumbering(
         &mut self,
         txn: &mut Transaction,
         schema: &SchemaInfo,
         table: &TableInfo,
         partitions: &[TableId],
     ) -> Result<Option<i64>> {
-        let exchanged = table.partition.as_ref().is_some_and(|of| of.exchanged);
+        let exchanged = table
+            .partition
+            .as_ref()
+            .is_some_and(|partitioning| partitioning.exchanged);
         if !exchanged || table.has_clustered_key() || table.has_common_row_ids() {
             return Ok(None);
         }
         let mut ranges = Vec::new();
         for id in partitions {
-            if let Some((Handle::Int(least), Handle::Int(greatest))) =
+            if let Some((Handle::Int(min_id), Handle::Int(max_id))) =
                 row_handles(txn.store(), *id, txn.start_ts()).await?
             {
-                ranges.push((least, greatest));
+                ranges.push((min_id, max_id));
             }
         }
         ranges.sort_unstable();

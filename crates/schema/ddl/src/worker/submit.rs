@@ -13,14 +13,14 @@ use crate::job::{EventKind, Job, job_key, source_key, storage_key};
 use crate::receipt::JobTicket;
 
 /// The retry policy for a submission that conflicts with a concurrent transaction.
-const SUBMIT: RetryPolicy = RetryPolicy {
+const SUBMIT_RETRY: RetryPolicy = RetryPolicy {
     max_attempts: 50,
     max_elapsed: Duration::from_secs(60),
     base_delay: Duration::from_millis(1),
     max_delay: Duration::from_millis(50),
 };
 /// The retry policy for determining whether a submission with an unknown outcome has committed.
-const FIND: RetryPolicy = RetryPolicy {
+const FIND_SUBMITTED_RETRY: RetryPolicy = RetryPolicy {
     max_attempts: 8,
     max_elapsed: Duration::from_secs(60),
     base_delay: Duration::from_millis(40),
@@ -33,7 +33,7 @@ impl Worker {
         request: &JobRequest,
         ticket: Option<&JobTicket<'_>>,
     ) -> Result<JobId> {
-        let mut attempts = SUBMIT.begin();
+        let mut attempts = SUBMIT_RETRY.begin();
         loop {
             match self.try_submit(request, ticket).await {
                 Ok(id) => {
@@ -50,7 +50,7 @@ impl Worker {
     async fn try_submit(&self, request: &JobRequest, ticket: Option<&JobTicket<'_>>) -> Result<JobId> {
         crate::failpoint("ddl::submit::before")?;
         let baseline_p99_micros = match request.statement.may_build() {
-            true => self.pacer.highest_p99_micros().await,
+            true => self.throttler.highest_p99_micros().await,
             false => None,
         };
         let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
@@ -65,7 +65,7 @@ impl Worker {
         );
         job.baseline_p99_micros = baseline_p99_micros;
         job.next_auto_id = self.next_auto_id(&job).await?;
-        job.involve_relatives(&self.catalog.view());
+        job.involve_related_tables(&self.catalog.view());
         if let Some(ticket) = ticket
             && let Some(earlier) = ticket.issue(&mut txn, &mut job).await?
         {
@@ -100,7 +100,7 @@ impl Worker {
     /// Determines whether a submission with an unknown outcome has committed, because resubmitting blindly
     /// could run the job twice. The transaction is resolved first, so that it cannot commit after the check.
     async fn find_submitted(&self, id: JobId, start_ts: Timestamp, text: String) -> Result<JobId> {
-        let mut attempts = FIND.begin();
+        let mut attempts = FIND_SUBMITTED_RETRY.begin();
         loop {
             let found = async {
                 self.store.unlock(start_ts, None).await?;

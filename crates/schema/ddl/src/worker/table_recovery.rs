@@ -60,12 +60,15 @@ impl Step<'_> {
         if self.job.undo_seconds == 0 {
             return self.delete_tables(ids.to_vec());
         }
-        let partitions = table.partition.iter_mut().flat_map(|of| &mut of.definitions);
+        let partitions = table
+            .partition
+            .iter_mut()
+            .flat_map(|partitioning| &mut partitioning.definitions);
         partitions
-            .filter(|one| !ids.contains(&one.id))
-            .for_each(|one| one.id = 0);
+            .filter(|definition| !ids.contains(&definition.id))
+            .for_each(|definition| definition.id = 0);
         table.id = self.names.new_id(self.txn).await?;
-        self.names.number_partitions(self.txn, &mut table).await?;
+        self.names.assign_partition_ids(self.txn, &mut table).await?;
         // Global indexes stay with the original table, and so do the objects whose names must be unique.
         table.indexes.retain(|index| !index.is_global());
         recompute_key_flags(&mut table);
@@ -109,7 +112,7 @@ impl Step<'_> {
             schema: dropped.value.schema.clone(),
             table: dropped.value.table.name.clone(),
         });
-        let schema = self.known_schema(&to.schema).await?;
+        let schema = self.require_schema(&to.schema).await?;
         if self.names.table(self.txn, &schema, &to.table).await?.is_some() {
             let name = to.table.original;
             return Err(DdlError::TableExists { name });
@@ -130,8 +133,8 @@ impl Step<'_> {
             // Without a retained table, the database and its programs can no longer be recovered.
             self.take_retained_programs(by_job).await?;
         }
-        self.bring_back(vec![(dropped, to.table)], &schema).await?;
-        self.done(SchemaState::Public);
+        self.restore_tables(vec![(dropped, to.table)], &schema).await?;
+        self.mark_done(SchemaState::Public);
         Ok(())
     }
 
@@ -148,14 +151,15 @@ impl Step<'_> {
             .iter()
             .map(|row| &row.value)
             .max_by_key(|dropped| dropped.job);
-        let Some((job, Some(was))) = last.map(|dropped| (dropped.job, dropped.dropped_schema.clone())) else {
+        let Some((job, Some(old_schema))) = last.map(|dropped| (dropped.job, dropped.dropped_schema.clone()))
+        else {
             return Err(Error::no_dropped_table(format!("of database {}", name.original)).into());
         };
         tables.retain(|row| row.value.job == job);
         let new = NewDatabase {
             name: to,
-            charset: was.charset,
-            collate: was.collate,
+            charset: old_schema.charset,
+            collate: old_schema.collate,
         };
         let schema = self.create_schema(new).await?;
         self.job.schema_id = schema.id;
@@ -169,9 +173,9 @@ impl Step<'_> {
             let name = dropped.value.table.name.clone();
             (dropped, name)
         });
-        self.bring_back(named.collect(), &schema).await?;
+        self.restore_tables(named.collect(), &schema).await?;
         self.recover_programs(job, name, &schema).await?;
-        self.done(SchemaState::Public);
+        self.mark_done(SchemaState::Public);
         Ok(())
     }
 
@@ -180,7 +184,7 @@ impl Step<'_> {
     ///
     /// The foreign keys among these tables are restored too, because none of their rows can have changed. A
     /// key to any other table is only reported, because its parent rows may have been deleted since the drop.
-    async fn bring_back(
+    async fn restore_tables(
         &mut self,
         tables: Vec<(StoredMetadataRow<DroppedTable>, Name)>,
         schema: &SchemaInfo,
@@ -188,10 +192,15 @@ impl Step<'_> {
         let (mut recovered, mut children) = (BTreeMap::new(), Vec::new());
         for (dropped, name) in tables {
             let DroppedTable {
-                schema: was, table, ..
+                schema: old_schema,
+                table,
+                ..
             } = &dropped.value;
             let id = table.id;
-            recovered.insert((was.lower.clone(), table.name.lower.clone()), (id, name.clone()));
+            recovered.insert(
+                (old_schema.lower.clone(), table.name.lower.clone()),
+                (id, name.clone()),
+            );
             let keys = self.restore_definition(dropped, schema, name).await?;
             children.extend((!keys.is_empty()).then_some((id, keys)));
         }
@@ -245,14 +254,16 @@ impl Step<'_> {
         table.auto_inc_id = 0;
         table.update_ts = self.txn.start_ts().0;
         self.recover_triggers(&old_schema, schema, &mut table).await?;
-        self.adopt(schema, &mut table).await?;
+        self.link_unresolved_children(schema, &mut table).await?;
         self.names.create_table(self.txn, schema, &table).await?;
-        let given_out = (last_auto_id > 0).then_some(last_auto_id);
+        let allocated = (last_auto_id > 0).then_some(last_auto_id);
         self.names
-            .set_auto_id(self.txn, schema, &table, given_out)
+            .set_auto_id(self.txn, schema, &table, allocated)
             .await?;
         for id in table.physical_ids() {
-            self.names.follow_rows(self.txn, schema, &table, id).await?;
+            self.names
+                .raise_row_id_counter(self.txn, schema, &table, id)
+                .await?;
         }
         Ok(keys)
     }
@@ -262,7 +273,7 @@ impl Step<'_> {
     pub(super) async fn note_name_reused(&mut self, name: &Name) -> Result<()> {
         // A database that is recovered under its original name is the same database, so the name is not
         // reused.
-        if matches!(&self.job.statement, DdlStatement::RecoverDatabase { name: was, .. } if was.lower == name.lower)
+        if matches!(&self.job.statement, DdlStatement::RecoverDatabase { name: old_schema, .. } if old_schema.lower == name.lower)
         {
             return Ok(());
         }
@@ -290,14 +301,14 @@ impl Step<'_> {
         name: Option<&TableName>,
         job: Option<JobId>,
     ) -> Result<StoredMetadataRow<DroppedTable>> {
-        let is_it = |dropped: &DroppedTable| {
+        let matches_name = |dropped: &DroppedTable| {
             let is_named = |name: &TableName| {
                 dropped.schema.lower == name.schema.lower && dropped.table.name.lower == name.table.lower
             };
             name.is_none_or(is_named)
         };
         let rows = self.retained_tables(job).await?;
-        let found = rows.into_iter().filter(|row| is_it(&row.value));
+        let found = rows.into_iter().filter(|row| matches_name(&row.value));
         let missing = || {
             let what = name
                 .map(TableName::to_string)

@@ -64,13 +64,13 @@ impl Step<'_> {
         }
         // A conversion to or from TIMESTAMP is reverted in the time zone in which it was made.
         job.time_zone = undone.time_zone;
-        (job.kind, job.statement) = (JobType::of(&plan.statement), plan.statement);
+        (job.kind, job.statement) = (JobType::from_statement(&plan.statement), plan.statement);
         Ok(())
     }
 
     /// Records how to undo the change that has just turned `before` into `table`, and retains the indexes and
     /// columns that it drops.
-    pub(super) fn keep_for_undo(
+    pub(super) fn retain_for_undo(
         &mut self,
         schema: &SchemaInfo,
         before: &TableInfo,
@@ -94,7 +94,7 @@ impl Step<'_> {
             self.record_partitioning(before, table);
         }
         self.open_undo_window(table);
-        let replaces = self.job.replaces();
+        let replaces = self.job.replaces_objects();
         if let Some(undo) = &self.job.undo {
             let dropped_at = (&*self.job.time_zone, self.txn.start_ts().millis());
             retain_columns(
@@ -109,7 +109,7 @@ impl Step<'_> {
             }
         }
         abandon_retention(table);
-        self.delete_forgotten(before, table)
+        self.delete_discarded_indexes(before, table)
     }
 
     /// Records how to undo a change of partitions that has turned `before` into `after`.
@@ -156,7 +156,7 @@ impl Step<'_> {
             || table
                 .kept_columns
                 .iter()
-                .any(|kept| kept.is_converted && kept.restored_as.is_none());
+                .any(|retained| retained.is_converted && retained.restored_as.is_none());
         if !ends_all {
             self.warn_of_ended_windows(table, Vec::new(), "exchanged");
         }
@@ -174,7 +174,12 @@ impl Step<'_> {
         } else {
             ""
         };
-        windows.extend(table.kept_columns.iter().map(|kept| (kept.job, kept.until_ms)));
+        windows.extend(
+            table
+                .kept_columns
+                .iter()
+                .map(|retained| (retained.job, retained.until_ms)),
+        );
         windows.retain(|(id, until_ms)| {
             *until_ms > self.txn.start_ts().millis() && Some(*id) != self.job.undoes()
         });
@@ -198,18 +203,18 @@ impl Step<'_> {
 
     /// Removes all of the table's dropped indexes that were retained for an undo. They cannot be restored
     /// afterwards, even if the job rolls back.
-    pub(super) fn forget_all_kept(&mut self, table: &mut TableInfo) -> Result<()> {
+    pub(super) fn discard_retained_indexes(&mut self, table: &mut TableInfo) -> Result<()> {
         let before = table.clone();
         table.retained_indexes.clear();
-        self.delete_forgotten(&before, table)
+        self.delete_discarded_indexes(&before, table)
     }
 
     /// Schedules the deletion of the data of dropped indexes that `before` retains for an undo and `after` no
     /// longer does.
-    pub(super) fn delete_forgotten(&mut self, before: &TableInfo, after: &TableInfo) -> Result<()> {
-        let kept = before.retained_indexes.iter().map(|kept| kept.index.id);
-        let gone: Vec<IndexId> = kept.filter(|id| after.index_by_id(*id).is_none()).collect();
-        self.delete_indexes(before, &gone)
+    pub(super) fn delete_discarded_indexes(&mut self, before: &TableInfo, after: &TableInfo) -> Result<()> {
+        let retained = before.retained_indexes.iter().map(|retained| retained.index.id);
+        let discarded: Vec<IndexId> = retained.filter(|id| after.index_by_id(*id).is_none()).collect();
+        self.delete_indexes(before, &discarded)
     }
 }
 
@@ -220,9 +225,9 @@ impl Worker {
             return Ok(None);
         };
         let view = self.catalog.view();
-        let counts = |column: &ColumnInfo| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT);
+        let is_auto_increment = |column: &ColumnInfo| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT);
         match view.table(&table.schema.lower, &table.table.lower) {
-            Some(table) if job.undo_seconds > 0 && table.public_columns().any(counts) => {
+            Some(table) if job.undo_seconds > 0 && table.public_columns().any(is_auto_increment) => {
                 match self.catalog.next_auto_id(table.id).await {
                     // The job's first step reports a table that has just been dropped.
                     Err(ilmenite_catalog::Error::NotFound(_)) => Ok(None),
@@ -244,7 +249,7 @@ impl Worker {
             txn.start_ts(),
         );
         let names = StepCatalog::new(&self.catalog, &job);
-        let mut step = Step::dry(&mut txn, names, &mut job);
+        let mut step = Step::for_dry_run(&mut txn, names, &mut job);
         step.begin().await?;
         step.note_for_binary_log(StepAction::Begin).await
     }

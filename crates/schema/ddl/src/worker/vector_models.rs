@@ -62,7 +62,7 @@ impl Worker {
 
 impl Step<'_> {
     pub(super) async fn store_models(&mut self) -> Result<()> {
-        let (schema, mut table) = self.own_table().await?;
+        let (schema, mut table) = self.job_table().await?;
         for index in &mut table.indexes {
             let Some((_, trained)) = self.job.trained.iter().find(|(id, _)| *id == index.id) else {
                 continue;

@@ -11,7 +11,7 @@ use super::{RunningJob, Worker};
 use crate::job::Job;
 
 /// The interval at which to check for blocking transactions once `lock_wait_timeout` has elapsed.
-const OUTLASTED_PAUSE: Duration = Duration::from_millis(100);
+const BLOCKER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Worker {
     /// Waits until every node has loaded `version` and every transaction that uses an older version of
@@ -35,7 +35,7 @@ impl Worker {
         let waited = tokio::select! {
             biased;
             waited = waiting => Some(waited),
-            () = transactions_outlast(job, since, live) => None,
+            () = lock_wait_expires(job, since, live) => None,
         };
         live.status.lock().blockers.clear();
         let Some(waited) = waited else {
@@ -88,10 +88,10 @@ impl Worker {
         }
         let unknown: Vec<TableId> = {
             let synced = self.synced.lock();
-            let of = tables
+            let unsynced = tables
                 .iter()
                 .filter(|table| synced.get(&table.id) != Some(&table.update_ts));
-            of.map(|table| table.id).collect()
+            unsynced.map(|table| table.id).collect()
         };
         if unknown.is_empty() {
             return Ok(());
@@ -102,7 +102,7 @@ impl Worker {
 }
 
 /// Completes when transactions have blocked the job for longer than its session's `lock_wait_timeout`.
-async fn transactions_outlast(job: &Job, since: Instant, live: &RunningJob) {
+async fn lock_wait_expires(job: &Job, since: Instant, live: &RunningJob) {
     let Some(seconds) = job.lock_wait_seconds.filter(|_| !job.is_outcome_ready) else {
         return std::future::pending().await;
     };
@@ -110,6 +110,6 @@ async fn transactions_outlast(job: &Job, since: Instant, live: &RunningJob) {
     // An unresponsive node does not count as a blocking transaction. The wait for such a node ends when its
     // lease expires.
     while !live.status.lock().blockers.iter().any(|b| b.connection_id != 0) {
-        tokio::time::sleep(OUTLASTED_PAUSE).await;
+        tokio::time::sleep(BLOCKER_POLL_INTERVAL).await;
     }
 }

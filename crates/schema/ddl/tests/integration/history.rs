@@ -55,7 +55,7 @@ async fn expired_jobs_are_deleted_unless_they_can_be_undone() {
         ended = tokio::time::timeout(Duration::from_secs(60), pruned) => ended.expect("two jobs remain"),
     }
     let mut settings = JobSettings::default();
-    let statement = node.ddl.undoing(undoable, &mut settings).await.unwrap();
+    let statement = node.ddl.prepare_undo(undoable, &mut settings).await.unwrap();
     node.run_with(statement, settings).await.unwrap();
     assert!(node.table("t").indexes.is_empty());
     node.stop().await;

@@ -111,7 +111,7 @@ async fn windows_pauses_and_undo_expiry_use_the_store_clock() {
     };
     let first = node.run_with(add_key("k1"), open_for_the_store).await.unwrap();
     node.ddl
-        .undoing(first.job_id, &mut JobSettings::default())
+        .prepare_undo(first.job_id, &mut JobSettings::default())
         .await
         .unwrap();
 
@@ -134,7 +134,7 @@ async fn windows_pauses_and_undo_expiry_use_the_store_clock() {
     node.wait(id).await.unwrap();
     let late = node
         .ddl
-        .undoing(first.job_id, &mut JobSettings::default())
+        .prepare_undo(first.job_id, &mut JobSettings::default())
         .await
         .unwrap_err();
     assert!(

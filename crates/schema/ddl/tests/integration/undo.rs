@@ -22,7 +22,7 @@ async fn drop_it(node: &Node, index: &str, seconds: u64) -> JobId {
 
 async fn undo(node: &Node, job: JobId) -> Result<JobOutcome> {
     let mut settings = undoable(60);
-    let statement = node.ddl.undoing(job, &mut settings).await?;
+    let statement = node.ddl.prepare_undo(job, &mut settings).await?;
     node.run_with(statement, settings).await
 }
 
@@ -134,7 +134,7 @@ async fn undo_waits_for_earlier_jobs_and_sees_their_changes() {
         .submit(alter("t", vec![add(key("k", &["b"]))]), undoable(0))
         .await;
     let mut settings = undoable(0);
-    let statement = node.ddl.undoing(dropped, &mut settings).await.unwrap();
+    let statement = node.ddl.prepare_undo(dropped, &mut settings).await.unwrap();
     let undo = node.submit(statement, settings).await;
     let waits = node.ddl.jobs(0).await.unwrap();
     let waits = waits.iter().find(|job| job.job_id == undo).unwrap();

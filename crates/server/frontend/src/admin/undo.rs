@@ -36,7 +36,7 @@ pub(super) async fn undo_job(ctx: &mut SessionContext, id: JobId) -> Result<()> 
 async fn undo_request(ctx: &SessionContext, target: &UndoTarget) -> Result<JobRequest> {
     let mut settings = job_settings(ctx)?;
     settings.undoes = Some(target.clone());
-    let statement = ctx.engine.ddl.undoing(target.job, &mut settings).await?;
+    let statement = ctx.engine.ddl.prepare_undo(target.job, &mut settings).await?;
     ilmenite_infoschema::check_statement_privileges(ctx, &statement)?;
     ctx.table_locks.check_ddl(&statement)?;
     Ok(JobRequest {

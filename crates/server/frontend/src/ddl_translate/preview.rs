@@ -244,7 +244,7 @@ fn work(ctx: &SessionContext, preview: &DdlPreview) -> Vec<PreviewRow> {
     let Some(build) = &preview.build else {
         return vec![PreviewRow::new(preview.kind.as_str(), how, info)];
     };
-    info += &match build.rows_known {
+    info += &match build.row_count_source {
         RowCountSource::Counted => "; the row count is exact".into(),
         RowCountSource::ByStatistics(error) => {
             format!("; row count estimated from statistics, {}", within(error))
@@ -288,7 +288,7 @@ fn within(error: f64) -> String {
 
 pub(crate) fn what_it_takes(build: &BuildEstimate, price: Option<f64>) -> Vec<PreviewRow> {
     let cost = &build.cost;
-    let time = match build.builds {
+    let time = match build.past_builds {
         0 => "unknown until the first index build has been measured".into(),
         n => {
             let (threads, span, load) = (build.threads, span(cost.seconds), cost.load * 100.0);
@@ -309,7 +309,7 @@ pub(crate) fn what_it_takes(build: &BuildEstimate, price: Option<f64>) -> Vec<Pr
     };
     let mut rows = vec![
         PreviewRow {
-            seconds: (build.builds > 0).then_some(cost.seconds),
+            seconds: (build.past_builds > 0).then_some(cost.seconds),
             ..PreviewRow::new("time", "takes", time)
         },
         PreviewRow {
@@ -321,7 +321,7 @@ pub(crate) fn what_it_takes(build: &BuildEstimate, price: Option<f64>) -> Vec<Pr
             ..PreviewRow::new("disk", "needs", "maximum free space required")
         },
     ];
-    rows.extend(build.way.as_ref().map(|why| {
+    rows.extend(build.strategy_reason.as_ref().map(|why| {
         let how = if cost.is_shuffled {
             "in memory"
         } else {

@@ -143,7 +143,7 @@ pub(super) async fn check_instant(
     simulation: &mut ilmenite_ddl::Simulation,
     request: &JobRequest,
 ) -> Result<()> {
-    match simulation.work_of(request).await {
+    match simulation.work_kind(request).await {
         Ok(work) if work != ilmenite_ddl::ChangeWorkKind::Schema => Err(Error::alter_not_supported_reason(
             "ALGORITHM=INSTANT",
             "Every row must be read or rewritten",

@@ -54,7 +54,7 @@ pub(crate) fn explained(
             )
         },
     ];
-    rows.extend(preview.refusals.iter().cloned().map(Error::from).map(refusal));
+    rows.extend(preview.errors.iter().cloned().map(Error::from).map(refusal));
     if estimate.old_rows > 0 {
         rows.push(PreviewRow {
             rows: Some(estimate.old_rows),
@@ -80,7 +80,7 @@ pub(crate) fn explained(
         bytes: Some(estimate.new_bytes),
         ..PreviewRow::new("new rows", "built", info)
     });
-    let (with_table, among) = (preview.conflicts_with_table, preview.conflicts_among);
+    let (with_table, among) = (preview.conflicts_with_table, preview.conflicts_within_sample);
     let fate = match job.on_duplicate {
         OnDuplicate::Error => "refused",
         OnDuplicate::Ignore => "ignored",

@@ -596,7 +596,7 @@ async fn as_imported(
         as_import(ctx, statement, table, ImportInputFiles::of(statement, uri)).await?;
     let request = request_of(ctx, &import, import.load.clone(), job, settings).await?;
     let preview = look(ctx, &request, &mut ImportFilePreview::default()).await?;
-    if let Some(refusal) = preview.refusals.first() {
+    if let Some(refusal) = preview.errors.first() {
         return Err(refusal.clone().into());
     }
     let why = "the table is empty and the file is large; the load falls back to a transaction at the first \

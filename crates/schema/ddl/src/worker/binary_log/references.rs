@@ -24,7 +24,7 @@ pub(super) fn has_function(view: &SchemaView, database: &str, name: &str) -> boo
 
 impl References<'_> {
     /// Returns the problems of a view, or of a table and its triggers.
-    pub(super) fn of_table(&self, table: &TableInfo) -> Vec<String> {
+    pub(super) fn table_problems(&self, table: &TableInfo) -> Vec<String> {
         let mut problems = Vec::new();
         if let Some(view) = &table.view {
             problems.extend(
@@ -57,7 +57,7 @@ impl References<'_> {
         problems
     }
 
-    pub(super) fn of_program(&self, program: &DatabaseProgram) -> Vec<String> {
+    pub(super) fn program_problems(&self, program: &DatabaseProgram) -> Vec<String> {
         let uses_definer = program
             .as_routine()
             .is_none_or(|routine| routine.security == ViewSecurity::Definer);
@@ -90,7 +90,7 @@ impl References<'_> {
     fn parent(&self, key: &ForeignKey) -> Option<String> {
         let (database, name) = (&key.ref_schema.original, &key.ref_table.original);
         if !self.stream.covers(database) {
-            return Some(outside(database, name));
+            return Some(not_replicated_problem(database, name));
         }
         let parent = self.view.table(database, name)?;
         if !self.stream.is_transactional(parent.id) {
@@ -145,7 +145,7 @@ impl References<'_> {
                 .view
                 .programs(database)
                 .any(|program| program.name().lower == name.to_lowercase());
-        (exists && !self.stream.covers(database)).then(|| outside(database, name))
+        (exists && !self.stream.covers(database)).then(|| not_replicated_problem(database, name))
     }
 
     fn function(&self, name: &str) -> Option<String> {
@@ -203,6 +203,6 @@ fn tokens(sql: &str) -> Vec<SourceToken> {
     source_tokens(sql.as_bytes(), LexMode::default())
 }
 
-fn outside(database: &str, name: &str) -> String {
+fn not_replicated_problem(database: &str, name: &str) -> String {
     format!("the old server does not replicate {database}.{name}; keep that object in a migrated database")
 }

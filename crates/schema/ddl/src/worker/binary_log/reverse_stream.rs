@@ -7,18 +7,18 @@
 use ilmenite_alter::{DdlError, DdlStatement, JobOrigin, JobWarning, Result, TableName};
 use ilmenite_catalog::{BinaryLogInfo, Meta, ReverseStream, SchemaInfo, TableInfo};
 
-use super::previous;
+use super::previous_definition;
 use super::references::References;
 use super::table_limits::new_old_server_problem;
 use crate::worker::step::Step;
 
-fn refuse(problem: Option<String>) -> Result<()> {
+fn reject_problem(problem: Option<String>) -> Result<()> {
     problem.map_or(Ok(()), |problem| {
         Err(DdlError::unsupported(ReverseStream::refusal(&problem)))
     })
 }
 
-fn first_new(known: Option<Vec<String>>, problems: Vec<String>) -> Option<String> {
+fn first_new_problem(known: Option<Vec<String>>, problems: Vec<String>) -> Option<String> {
     let known = known.unwrap_or_default();
     problems.into_iter().find(|problem| !known.contains(problem))
 }
@@ -35,20 +35,20 @@ impl Step<'_> {
             .view()
             .reverse_stream()
             .filter(|_| self.job.origin.is_client());
-        refuse(stream.and_then(|stream| {
+        reject_problem(stream.and_then(|stream| {
             self.rename_problem(stream)
                 .or_else(|| self.table_problem(stream, schema, table))
         }))
     }
 
     /// Checks the change that this step publishes, and updates the old server's description for it.
-    pub(super) async fn keep_reverse_stream(&mut self, mut log: BinaryLogInfo) -> Result<()> {
+    pub(super) async fn maintain_reverse_stream(&mut self, mut log: BinaryLogInfo) -> Result<()> {
         let Some(stream) = log.reverse_stream.as_deref_mut() else {
             return Ok(());
         };
         match self.job.origin {
             JobOrigin::Client => self.check_written(stream).await?,
-            JobOrigin::InitialCopy => refuse(Some(
+            JobOrigin::InitialCopy => reject_problem(Some(
                 "the copy of another migration would stop the old server".into(),
             ))?,
             JobOrigin::Local | JobOrigin::Replication => {}
@@ -61,7 +61,7 @@ impl Step<'_> {
     }
 
     async fn check_written(&mut self, stream: &ReverseStream) -> Result<()> {
-        refuse(self.rename_problem(stream))?;
+        reject_problem(self.rename_problem(stream))?;
         for id in self.names.changed_schemas() {
             if let Some(schema) = self.names.schema_by_id(self.txn, id).await? {
                 self.check_database(stream, &schema)?;
@@ -69,7 +69,7 @@ impl Step<'_> {
         }
         for (id, table) in self.names.all_written().collect::<Vec<_>>() {
             let schema = self.names.schema_by_id(self.txn, *id).await?;
-            refuse(schema.and_then(|schema| self.table_problem(stream, &schema, table)))?;
+            reject_problem(schema.and_then(|schema| self.table_problem(stream, &schema, table)))?;
         }
         for id in self.names.changed_programs() {
             let Some((schema, program)) = Meta::new(self.txn).read().program(*id).await? else {
@@ -83,11 +83,11 @@ impl Step<'_> {
                     .view()
                     .program_by_id(*id)
                     .filter(|(was_in, _)| was_in.id == schema.id);
-                let problem = first_new(
-                    old.map(|(_, old)| references.of_program(old)),
-                    references.of_program(&program),
+                let problem = first_new_problem(
+                    old.map(|(_, old)| references.program_problems(old)),
+                    references.program_problems(&program),
                 );
-                refuse(problem.map(|problem| format!("for '{}', {problem}", program.name())))?;
+                reject_problem(problem.map(|problem| format!("for '{}', {problem}", program.name())))?;
             }
         }
         Ok(())
@@ -113,11 +113,11 @@ impl Step<'_> {
             return Ok(());
         }
         if !stream.databases.contains(name) && self.names.view().schema_by_id(schema.id).is_none() {
-            return refuse(Some(format!(
+            return reject_problem(Some(format!(
                 "the old server's filter has the name '{name}' in another letter case"
             )));
         }
-        refuse(self.references(stream, schema).collation(&schema.collate))
+        reject_problem(self.references(stream, schema).collation(&schema.collate))
     }
 
     fn rename_problem(&self, stream: &ReverseStream) -> Option<String> {
@@ -148,7 +148,7 @@ impl Step<'_> {
         if !stream.covers(&schema.name.original) {
             return None;
         }
-        let (name, old) = (&table.name, previous(&self.names, schema.id, table));
+        let (name, old) = (&table.name, previous_definition(&self.names, schema.id, table));
         if table.sequence.is_some() {
             return Some(format!("the old server would not receive the sequence '{name}'"));
         }
@@ -160,9 +160,9 @@ impl Step<'_> {
             ));
         }
         let references = self.references(stream, schema);
-        let problem = first_new(
-            old.map(|old| references.of_table(&old.clone().settled())),
-            references.of_table(table),
+        let problem = first_new_problem(
+            old.map(|old| references.table_problems(&old.clone().settled())),
+            references.table_problems(table),
         )?;
         Some(format!("for '{name}', {problem}"))
     }
@@ -171,15 +171,15 @@ impl Step<'_> {
     /// whether anything has changed.
     fn follow_table_ids(&self, stream: &mut ReverseStream) -> bool {
         let written = || self.names.all_written().map(|(_, table)| table.id);
-        let is_gone = |id: &i64| self.names.has_changed(*id) && written().all(|other| other != *id);
-        let gone: Vec<_> = stream.storage.keys().copied().filter(is_gone).collect();
+        let is_removed = |id: &i64| self.names.has_changed(*id) && written().all(|other| other != *id);
+        let removed: Vec<_> = stream.storage.keys().copied().filter(is_removed).collect();
         // The log creates a replaced table again, as an InnoDB table.
         let is_recreated = matches!(self.job.statement, DdlStatement::ReplaceTable(_));
         let successor = written().find(|id| !is_recreated && self.names.view().table_by_id(*id).is_none());
-        for id in &gone {
+        for id in &removed {
             let storage = stream.storage.remove(id);
             stream.storage.extend(successor.zip(storage));
         }
-        !gone.is_empty()
+        !removed.is_empty()
     }
 }

@@ -39,9 +39,9 @@ pub(super) fn new_old_server_problem(
     replica.new_problem(old, table, |table| {
         let mut shared = table.clone();
         shared.indexes.retain(|index| !index.local);
-        let mut problems = [replica.rejected(&shared), unlogged(&shared)].concat();
+        let mut problems = [replica.rejected(&shared), unlogged_features(&shared)].concat();
         if shared.indexes.len() < table.indexes.len() {
-            problems.extend(without_index(&shared));
+            problems.extend(missing_index_problems(&shared));
         }
         problems
     })
@@ -54,7 +54,7 @@ struct Replica {
 }
 
 /// Returns the descriptions whose condition holds, each followed by the object's name.
-fn found<const N: usize>(name: impl std::fmt::Display, rules: [(bool, &str); N]) -> Vec<String> {
+fn violations<const N: usize>(name: impl std::fmt::Display, rules: [(bool, &str); N]) -> Vec<String> {
     let holding = rules.into_iter().filter(|(holds, _)| *holds);
     holding.map(|(_, what)| format!("{what} ({name})")).collect()
 }
@@ -99,7 +99,7 @@ impl Replica {
             .collect();
         problems.extend(table.indexes.iter().flat_map(|index| self.index(table, index)));
         for check in &table.checks.list {
-            problems.extend(found(
+            problems.extend(violations(
                 &check.name,
                 [
                     (self.lacks((8, 0, 16), (10, 2, 1)), "a CHECK constraint"),
@@ -121,7 +121,7 @@ impl Replica {
             };
             let cascades = actions.iter().any(|action| action.changes_rows());
             let sets_default = actions.contains(&ReferentialAction::SetDefault);
-            problems.extend(found(
+            problems.extend(violations(
                 &key.name,
                 [
                     (
@@ -139,7 +139,7 @@ impl Replica {
             self.storage,
             Some(ReplicaStorage::Memory | ReplicaStorage::MyIsam)
         ) {
-            problems.extend(found(
+            problems.extend(violations(
                 "it is not an InnoDB table on the old server",
                 [
                     (!table.foreign_keys.own.is_empty(), "a foreign key"),
@@ -163,7 +163,7 @@ impl Replica {
             ty.flags.has(FieldFlags::AUTO_INCREMENT) && matches!(ty.tp, TypeCode::Float | TypeCode::Double);
         let is_required_expression = column.is_generated() && ty.is_not_null();
         let in_memory = self.storage == Some(ReplicaStorage::Memory);
-        found(
+        violations(
             name,
             [
                 (ty.is_vector() && self.lacks((9, 0, 0), NEVER), "a VECTOR column"),
@@ -219,11 +219,11 @@ impl Replica {
         let has_ngrams = index
             .fulltext
             .as_ref()
-            .is_some_and(|it| matches!(it.parser, FulltextParser::Ngram { .. }));
+            .is_some_and(|fulltext| matches!(fulltext.parser, FulltextParser::Ngram { .. }));
         let parts = index.columns.iter().filter(|_| index.has_column_keys());
         let mut sizes = parts.map(|part| key_part_bytes(table, part));
         let is_virtual = columns().any(ColumnInfo::is_virtual);
-        let of_storage = match self.storage {
+        let storage_rule = match self.storage {
             None => (false, ""),
             Some(ReplicaStorage::Compact) => (
                 sizes.any(|bytes| bytes > COMPACT_KEY_PART_BYTES),
@@ -238,7 +238,7 @@ impl Replica {
                 "a key that the MEMORY engine cannot build",
             ),
         };
-        found(
+        violations(
             &index.name,
             [
                 (
@@ -262,19 +262,19 @@ impl Replica {
                     index.name.lower == "gen_clust_index",
                     "an index name that InnoDB reserves",
                 ),
-                of_storage,
+                storage_rule,
             ],
         )
     }
 }
 
 /// Returns the features that the log leaves out, so that the table would behave differently after a fall-back.
-fn unlogged(table: &TableInfo) -> Vec<String> {
+fn unlogged_features(table: &TableInfo) -> Vec<String> {
     let mut partitions = table
         .partition
         .iter()
         .flat_map(|partition| &partition.definitions);
-    let mut problems = found(
+    let mut problems = violations(
         "an extension of Ilmenite",
         [
             (table.ends_with_transaction, "the option GLOBAL TEMPORARY"),
@@ -285,7 +285,7 @@ fn unlogged(table: &TableInfo) -> Vec<String> {
         ],
     );
     for index in &table.indexes {
-        problems.extend(found(
+        problems.extend(violations(
             &index.name,
             [
                 (!index.condition.is_empty(), "a partial index"),
@@ -304,7 +304,7 @@ pub(super) fn column_ids(table: &TableInfo, names: &[Name]) -> Vec<ColumnId> {
 }
 
 /// Returns the columns that need an index and have none in `table`, which lacks the local indexes.
-fn without_index(table: &TableInfo) -> Vec<String> {
+fn missing_index_problems(table: &TableInfo) -> Vec<String> {
     let keys = &table.foreign_keys;
     let own = keys.own.iter().map(|key| column_ids(table, &key.columns));
     let mut needed = own.chain(keys.referred_by.iter().map(|key| key.columns.clone()));
@@ -319,7 +319,7 @@ fn without_index(table: &TableInfo) -> Vec<String> {
             && table.path_by(&[column.id]).is_none()
             && !table.indexes.iter().any(leads)
     };
-    found(
+    violations(
         "the old server lacks the indexes of a rehearsal; add the index again under another name",
         [
             (

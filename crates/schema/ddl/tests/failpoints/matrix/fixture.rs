@@ -142,7 +142,7 @@ impl MatrixFixture {
             }
             let mut settings = JobSettings::default();
             let statement = match kind {
-                Kind::NamedBack => node.ddl.undoing(self.last_job, &mut settings).await.unwrap(),
+                Kind::NamedBack => node.ddl.prepare_undo(self.last_job, &mut settings).await.unwrap(),
                 _ => way_back(kind),
             };
             node.run_with(statement, settings).await.unwrap();
@@ -419,7 +419,7 @@ pub(crate) async fn request(node: &Node, directory: &Path, scenario: Scenario) -
             let mut settings = JobSettings::default();
             let statement = node
                 .ddl
-                .undoing(newest_job(node).await, &mut settings)
+                .prepare_undo(newest_job(node).await, &mut settings)
                 .await
                 .unwrap();
             return JobRequest {
