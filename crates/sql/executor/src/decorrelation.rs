@@ -52,7 +52,9 @@ impl DecorrelatedSubquery {
         rt: &Runtime<'_>,
     ) -> Result<SubqueryLookup> {
         // Reading the whole subquery would lock rows that no outer row asks for.
-        if self.runs.fetch_add(1, Ordering::Relaxed) < plan.worth_after || rt.locks_within(&plan.plan.root) {
+        if self.runs.fetch_add(1, Ordering::Relaxed) < plan.break_even_runs
+            || rt.locks_within(&plan.plan.root)
+        {
             return Ok(SubqueryLookup::Unknown);
         }
         let rows = self.rows.get_or_init(|| async {

@@ -45,7 +45,7 @@ pub(crate) fn build<'p>(join: &'p Join) -> Result<Box<dyn Executor + 'p>> {
             columns,
             left: build_node(&join.left)?,
             lefts: Vec::new().into_iter(),
-            enough: if join.few_wanted { 1 } else { BATCH_ROWS },
+            enough: if join.returns_rows_early { 1 } else { BATCH_ROWS },
             matching: JoinMatcher::new(join),
         }),
     })

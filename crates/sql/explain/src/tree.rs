@@ -168,7 +168,7 @@ impl TreeBuilder<'_> {
         if let Some(keyed) = &subquery.keyed {
             let label = format!(
                 "Materialize for all outer rows after {} executions",
-                keyed.worth_after
+                keyed.break_even_runs
             );
             lines.push(Line::new(label, self.block(&keyed.plan.root)));
         }

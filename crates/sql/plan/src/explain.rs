@@ -352,7 +352,7 @@ impl ExplainWriter<'_> {
                 };
                 self.headed(format!("Subquery#{id}"), info, &plan.root);
                 if let Some(keyed) = &subquery.keyed {
-                    let info = format!("decorrelated, used after {} runs", keyed.worth_after);
+                    let info = format!("decorrelated, used after {} runs", keyed.break_even_runs);
                     self.headed(format!("Subquery#{id}"), info, &keyed.plan.root);
                 }
                 subqueries += 1;

@@ -449,7 +449,7 @@ pub struct Join {
     pub conditions: Vec<Expr>,
     /// Whether a LIMIT above needs only the first few rows, so that the join should return rows early rather
     /// than fill large batches.
-    pub few_wanted: bool,
+    pub returns_rows_early: bool,
 }
 
 #[derive(Debug)]
@@ -595,7 +595,7 @@ pub struct DecorrelatedPlan {
     pub groups_all: bool,
     /// The number of per-row executions of the subquery that cost about as much as running the decorrelated
     /// plan once. The executor switches to the decorrelated plan after this many executions.
-    pub worth_after: u64,
+    pub break_even_runs: u64,
 }
 
 #[derive(Debug)]

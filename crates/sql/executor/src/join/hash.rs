@@ -235,7 +235,7 @@ impl<'p> HashJoin<'p> {
 #[async_trait]
 impl Executor for HashJoin<'_> {
     fn want(&mut self, _: usize) {
-        if self.join.few_wanted {
+        if self.join.returns_rows_early {
             self.left.want(1);
         }
     }
@@ -269,7 +269,7 @@ impl Executor for HashJoin<'_> {
                 self.current = None;
             }
             let Some(left) = self.batch.next() else {
-                if self.join.few_wanted && !out.is_empty() {
+                if self.join.returns_rows_early && !out.is_empty() {
                     break;
                 }
                 rt.env.statement.turn().await?;

@@ -147,11 +147,15 @@ impl<'p> IndexJoin<'p> {
             steps: of_right,
             matching: JoinMatcher::new(join),
             rows: Vec::new().into_iter(),
-            rows_per_batch: if join.few_wanted { FIRST_ROWS } else { BATCH_ROWS },
+            rows_per_batch: if join.returns_rows_early {
+                FIRST_ROWS
+            } else {
+                BATCH_ROWS
+            },
             taken: Vec::new().into_iter(),
             current: None,
             points: None,
-            enough: if join.few_wanted { 1 } else { BATCH_ROWS },
+            enough: if join.returns_rows_early { 1 } else { BATCH_ROWS },
         })
     }
 

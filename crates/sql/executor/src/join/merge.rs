@@ -45,7 +45,7 @@ impl<'p> MergeJoinInput<'p> {
 
 pub(super) struct MergeJoin<'p> {
     keys: &'p [(SortKey, SortKey)],
-    few_wanted: bool,
+    returns_rows_early: bool,
     matching: JoinMatcher<'p>,
     left: MergeJoinInput<'p>,
     right: MergeJoinInput<'p>,
@@ -58,7 +58,7 @@ impl<'p> MergeJoin<'p> {
     pub(super) fn new(join: &'p Join, keys: &'p [(SortKey, SortKey)]) -> Result<Self> {
         Ok(MergeJoin {
             keys,
-            few_wanted: join.few_wanted,
+            returns_rows_early: join.returns_rows_early,
             matching: JoinMatcher::new(join),
             left: MergeJoinInput::new(&join.left)?,
             right: MergeJoinInput::new(&join.right)?,
@@ -124,7 +124,7 @@ impl Executor for MergeJoin<'_> {
                 break;
             }
             self.current = None;
-            if self.few_wanted && !out.is_empty() && self.left.rows.is_empty() {
+            if self.returns_rows_early && !out.is_empty() && self.left.rows.is_empty() {
                 break;
             }
             let is_over = self.group.is_none() && self.right.executor.is_none();

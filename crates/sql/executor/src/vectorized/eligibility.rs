@@ -63,7 +63,7 @@ fn rows_of(node: &Node) -> Option<f64> {
                 }
                 (JoinMethod::Index, NodeKind::Table(scan)) => {
                     let lookups = join.left.rows * (LOOKUP_ROWS + cost_rows(scan, scan.scan_rows));
-                    (!join.few_wanted && is_read_plainly(scan)).then(|| left.max(lookups))
+                    (!join.returns_rows_early && is_read_plainly(scan)).then(|| left.max(lookups))
                 }
                 _ => None,
             }

@@ -34,24 +34,24 @@ const FEW_ROWS: u64 = 1000;
 pub(crate) fn limited(mut input: Node, limit: Limit) -> Node {
     let rows = limit.known_rows.map_or(input.rows, |n| input.rows.min(n as f64));
     if limit.known_rows.is_some_and(|rows| rows <= FEW_ROWS) {
-        few_wanted(&mut input);
+        prefer_early_rows(&mut input);
     }
     let input = Box::new(input);
     Node::new(rows, NodeKind::Limit { input, limit })
 }
 
-/// Sets `few_wanted` on the joins whose output streams up to `node` without passing through a blocking
-/// operator.
-pub(crate) fn few_wanted(node: &mut Node) {
+/// Sets `returns_rows_early` on the joins whose output streams up to `node` without passing through a
+/// blocking operator.
+pub(crate) fn prefer_early_rows(node: &mut Node) {
     match &mut node.kind {
         NodeKind::Filter { input, .. } | NodeKind::Project { input, .. } | NodeKind::Cut { input, .. } => {
-            few_wanted(input);
+            prefer_early_rows(input);
         }
-        NodeKind::Derived(derived) => few_wanted(&mut derived.query.root),
-        NodeKind::SemiJoin(join) => few_wanted(&mut join.input),
+        NodeKind::Derived(derived) => prefer_early_rows(&mut derived.query.root),
+        NodeKind::SemiJoin(join) => prefer_early_rows(&mut join.input),
         NodeKind::Join(join) => {
-            join.few_wanted = true;
-            few_wanted(&mut join.left);
+            join.returns_rows_early = true;
+            prefer_early_rows(&mut join.left);
         }
         _ => {}
     }

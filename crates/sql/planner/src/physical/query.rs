@@ -125,7 +125,9 @@ impl<'p> Planner<'p> {
             enough: None,
             ..self.nesting
         };
-        Ok(settled(plan_query(self.env, self.subplans, query, nesting)?.0))
+        Ok(into_nested_plan(
+            plan_query(self.env, self.subplans, query, nesting)?.0,
+        ))
     }
 
     /// Returns the plan of a derived table, unless it has been moved into the operator tree.
@@ -202,7 +204,7 @@ fn sorted_result(plan: QueryPlan, order: Vec<(Expr, bool)>, limit: Option<Limit>
 
 /// Prepares a plan for use as a nested query. A LIMIT that was left for the consumer of the rows to apply
 /// (`calc_limit`) is moved into the operator tree. SQL_CALC_FOUND_ROWS has no effect on a nested query.
-pub(crate) fn settled(mut plan: QueryPlan) -> QueryPlan {
+pub(crate) fn into_nested_plan(mut plan: QueryPlan) -> QueryPlan {
     if let Some(limit) = plan.calc_limit.take() {
         plan.root = limited(plan.root, limit);
     }

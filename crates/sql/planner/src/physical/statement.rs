@@ -9,7 +9,7 @@ use ilmenite_plan::{
 use ilmenite_types::TypeCode;
 
 use super::node_builders::{keep_digits, limited, project, sort, sort_key, whole_row};
-use super::query::{plan_query, settled};
+use super::query::{into_nested_plan, plan_query};
 use super::{MaterializedQuery, Nesting, Planner, Subplans};
 use crate::context::PlanEnv;
 use crate::logical::join_tree::FromTree;
@@ -35,7 +35,7 @@ pub(crate) fn plan_statement(env: &PlanEnv<'_>, logical: LogicalPlan) -> Result<
         };
         let is_filtered = !query.pushed.is_empty();
         let (plan, depth) = plan_query(env, &mut subplans, query, Nesting::default())?;
-        let subquery = subplans.store(id, all_rows_of(settled(plan)), depth);
+        let subquery = subplans.store(id, all_rows_of(into_nested_plan(plan)), depth);
         subplans.shared.insert(
             at,
             MaterializedQuery {
@@ -117,7 +117,7 @@ fn inserted_rows(insert: &InsertPlan, mut plan: QueryPlan) -> InsertSource {
         &mut plan.root,
         (0..insert.columns.len()).filter(takes_other_digits),
     );
-    InsertSource::Query(Box::new(settled(plan)))
+    InsertSource::Query(Box::new(into_nested_plan(plan)))
 }
 
 /// Plans the rows of an UPDATE or DELETE. Also returns the query's select list, which the write evaluates itself.

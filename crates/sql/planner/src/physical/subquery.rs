@@ -19,8 +19,8 @@ use ilmenite_plan::{
     SubqueryResultMode,
 };
 
-use super::node_builders::{few_wanted, keep_digits, project};
-use super::query::{checked_depth, plan_query, settled};
+use super::node_builders::{keep_digits, prefer_early_rows, project};
+use super::query::{checked_depth, into_nested_plan, plan_query};
 use super::unique_keys::values_of_key;
 use super::{Nesting, Planner, SubqueryForms, cost};
 use crate::condition::walk_mut;
@@ -30,7 +30,7 @@ use crate::safety_limits::work;
 use per_row::MAX_NESTED_ALTERNATIVES;
 
 /// The estimated number of processed rows above which an uncorrelated IN subquery may run for each outer row.
-const MUCH_WORK: f64 = 500.0;
+const PER_ROW_ALTERNATIVE_MIN_ROWS: f64 = 500.0;
 
 impl Planner<'_> {
     /// Plans the subqueries that `query` owns, and makes its expressions refer to their plans.
@@ -110,13 +110,13 @@ impl Planner<'_> {
             ..self.nesting
         };
         let (plan, depth) = plan_query(self.env, self.subplans, query, nesting)?;
-        let mut plan = settled(plan);
+        let mut plan = into_nested_plan(plan);
         let mut keyed = decorrelated
             .map(|query| self.plan_decorrelated(*query, &plan))
             .transpose()?;
-        let query = copy.filter(|_| work(&plan.root) > MUCH_WORK);
+        let query = copy.filter(|_| work(&plan.root) > PER_ROW_ALTERNATIVE_MIN_ROWS);
         if enough.is_some() {
-            few_wanted(&mut plan.root);
+            prefer_early_rows(&mut plan.root);
         }
         let width = plan.columns.len();
         for plan in keyed.iter_mut().map(|keyed| &mut keyed.plan).chain([&mut plan]) {
@@ -165,8 +165,8 @@ impl Planner<'_> {
             alternatives: MAX_NESTED_ALTERNATIVES,
             ..Nesting::default()
         };
-        let plan = settled(plan_query(self.env, self.subplans, query, nesting)?.0);
-        let worth_after = (work(&plan.root) / (work(&by_row.root) + cost::RUN)).max(1.0) as u64;
+        let plan = into_nested_plan(plan_query(self.env, self.subplans, query, nesting)?.0);
+        let break_even_runs = (work(&plan.root) / (work(&by_row.root) + cost::RUN)).max(1.0) as u64;
         let keys = keys
             .into_iter()
             .map(|(at, outer, comparer)| CorrelationKey { at, outer, comparer })
@@ -177,7 +177,7 @@ impl Planner<'_> {
             keys,
             conditions,
             groups_all,
-            worth_after,
+            break_even_runs,
         }))
     }
 

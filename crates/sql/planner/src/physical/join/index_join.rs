@@ -140,7 +140,7 @@ impl Planner<'_> {
             kind,
             left,
             right,
-            few_wanted: false,
+            returns_rows_early: false,
             right_slots,
             method: JoinMethod::Index,
             conditions,

@@ -55,7 +55,7 @@ impl Planner<'_> {
             kind: sides.kind,
             left: sides.left,
             right: Node::new(of_run, NodeKind::Empty),
-            few_wanted: false,
+            returns_rows_early: false,
             right_slots: block.slots_of(source),
             method: JoinMethod::Apply {
                 alias: block.sources[source].alias.clone(),

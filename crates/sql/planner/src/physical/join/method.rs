@@ -175,7 +175,7 @@ impl Planner<'_> {
             kind: sides.kind,
             left: sides.left,
             right,
-            few_wanted: false,
+            returns_rows_early: false,
             right_slots: (0..block.width).filter(is_right).collect(),
             method: match merged {
                 Some(keys) => JoinMethod::Merge { keys },

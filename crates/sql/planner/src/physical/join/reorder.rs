@@ -21,7 +21,7 @@ use crate::logical::join_tree::FromTree;
 use crate::physical::access::WantedOrder;
 use crate::physical::candidates::best_of;
 use crate::physical::cost::{JOINED_ROW, hashed, kept, looked_up, paired};
-use crate::physical::node_builders::few_wanted;
+use crate::physical::node_builders::prefer_early_rows;
 use crate::physical::subquery::per_row::PerRowSubplan;
 use crate::physical::{Planner, cost};
 use limit_aware::DrivingTable;
@@ -248,9 +248,9 @@ impl Planner<'_> {
                         Error::bug("an index join was chosen, but the inner table has no usable key")
                     })?,
                 )?;
-                // Set `few_wanted` on the join to select the row-at-a-time index join, which is the only form
-                // of index join that preserves the required row order.
-                first.iter().for_each(|_| few_wanted(&mut node));
+                // Set `returns_rows_early` on the join to select the row-at-a-time index join, which is the
+                // only form of index join that preserves the required row order.
+                first.iter().for_each(|_| prefer_early_rows(&mut node));
                 node
             }
             Some(ReorderInput::Unit(unit)) => match self.query_of(&unit) {

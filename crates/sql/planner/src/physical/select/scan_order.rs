@@ -10,7 +10,7 @@ use crate::logical::join_tree::FromTree;
 use crate::logical::query::BoundSelect;
 use crate::optimizer_switch::Optimization;
 use crate::physical::access::{AccessRequest, relevance_position};
-use crate::physical::node_builders::{few_wanted, filter, limited, one_after_another, sort_key};
+use crate::physical::node_builders::{filter, limited, one_after_another, prefer_early_rows, sort_key};
 use crate::physical::{Planner, cost};
 
 /// The maximum number of columns in a key. No longer ORDER BY prefix needs to be tried.
@@ -274,7 +274,7 @@ fn leading(mut input: Node, clauses: &BoundSelect, beginning: &OrderPrefix, limi
                 }),
                 _ => None,
             });
-    few_wanted(&mut input);
+    prefer_early_rows(&mut input);
     let rows = input.rows.min(beginning.rows as f64);
     Node::new(
         rows,

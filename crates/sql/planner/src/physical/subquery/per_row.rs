@@ -14,7 +14,7 @@ use crate::physical::join::graph::JoinGraph;
 use crate::physical::join::method::PendingJoin;
 use crate::physical::join::source::forget_others;
 use crate::physical::join::unit::JoinUnit;
-use crate::physical::query::{plan_query, settled};
+use crate::physical::query::{into_nested_plan, plan_query};
 use crate::physical::{Nesting, Planner, cost};
 use crate::rewrite::specialize;
 use crate::safety_limits::work;
@@ -238,7 +238,7 @@ impl Planner<'_> {
             return Ok(None);
         }
         let plan = SubqueryPlan {
-            plan: settled(plan),
+            plan: into_nested_plan(plan),
             outer,
             keyed: None,
             wanted,
