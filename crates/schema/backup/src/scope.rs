@@ -139,7 +139,7 @@ impl BackupScope {
                         why: obstacle.why.to_string(),
                     });
                 }
-                tables.push(table.settled());
+                tables.push(table.without_pending_changes());
             }
             found.push((schema, tables));
         }

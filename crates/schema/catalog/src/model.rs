@@ -596,7 +596,7 @@ impl TableInfo {
     /// Returns the definition without in-progress schema changes and without objects that are retained only
     /// for undo.
     #[must_use]
-    pub fn settled(mut self) -> TableInfo {
+    pub fn without_pending_changes(mut self) -> TableInfo {
         let is_public = |state: SchemaState| state == SchemaState::Public;
         self.indexes.retain(|index| is_public(index.state));
         // Non-public columns come last, so removing them changes no offsets.

@@ -27,7 +27,7 @@ pub(super) fn drop_index(name: &Name) -> AlterAction {
 /// Returns the definition after the actions, or `None` if they are invalid.
 fn altered(table: &TableInfo, actions: &[AlterAction]) -> Option<TableInfo> {
     Some(
-        begin_alter(&mut table.clone().settled(), 0, actions, "+00:00")
+        begin_alter(&mut table.clone().without_pending_changes(), 0, actions, "+00:00")
             .ok()?
             .1,
     )

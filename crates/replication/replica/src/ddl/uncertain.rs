@@ -33,7 +33,9 @@ impl Follower<'_> {
                 index.name
             )));
         }
-        match begin_alter(&mut table.clone().settled(), 0, actions, "+00:00").map_err(Error::from) {
+        match begin_alter(&mut table.clone().without_pending_changes(), 0, actions, "+00:00")
+            .map_err(Error::from)
+        {
             Err(error)
                 if NEEDS_PREFIX.contains(&error.code)
                     && actions

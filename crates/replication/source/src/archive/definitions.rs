@@ -117,7 +117,7 @@ fn public_table(view: &SchemaView, id: TableId) -> Option<(SchemaId, TableInfo)>
     let (database, table) = view.schema_of(id).zip(view.table_by_id(id))?;
     let settled = TableInfo {
         update_ts: 0,
-        ..TableInfo::clone(table).settled()
+        ..TableInfo::clone(table).without_pending_changes()
     };
     ([database.state, table.state] == [SchemaState::Public; 2]).then_some((database.id, settled))
 }

@@ -67,7 +67,7 @@ enum KeyValue {
 impl MysqlTable {
     /// Maps `table`, whose parent tables are in `view`.
     pub(super) fn of(table: &TableInfo, view: &SchemaView) -> MysqlTable {
-        let mut table = table.clone().settled();
+        let mut table = table.clone().without_pending_changes();
         let database = view
             .schema_of(table.id)
             .map_or("", |schema| &schema.name.original);

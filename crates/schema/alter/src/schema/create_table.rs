@@ -151,7 +151,7 @@ pub fn copy_table(like: &TableInfo, name: &Name) -> Result<TableInfo> {
     if like.ends_with_transaction {
         return Err(Error::not_on_temporary_table("create table like").into());
     }
-    let mut table = like.clone().settled();
+    let mut table = like.clone().without_pending_changes();
     table.id = 0;
     table.name = name.clone();
     table.state = SchemaState::Public;

@@ -23,7 +23,7 @@ pub struct RebuiltTable {
 /// Applies `actions` to `old`, a table of the database `schema`, as if the table were empty. The
 /// restrictions on converting rows in place do not apply. A new column keeps its `origin_default`.
 pub fn rebuilt_table(schema: &Name, old: &TableInfo, actions: &[AlterAction]) -> Result<RebuiltTable> {
-    let mut scratch = old.clone().settled();
+    let mut scratch = old.clone().without_pending_changes();
     let partition = scratch.partition.take();
     scratch.max_idx_id += 1;
     let key_id = scratch.max_idx_id;

@@ -50,7 +50,7 @@ pub(super) fn plan(history: &mut RowHistory, change: &PlannedChange<'_>) -> Resu
         (DdlStatement::AlterTable { table: name, .. }, Some(table)) => planner.alter(name, table)?,
         // A job without a scan can still change the meaning of the rows' handles.
         (DdlStatement::AlterTable { table: name, .. }, None) => match find_table(change.before, name) {
-            Ok(table) if table.has_rows() => planner.alter(name, &table.clone().settled())?,
+            Ok(table) if table.has_rows() => planner.alter(name, &table.clone().without_pending_changes())?,
             _ => Vec::new(),
         },
         _ => Vec::new(),

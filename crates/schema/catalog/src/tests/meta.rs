@@ -261,5 +261,5 @@ fn settled_strips_in_progress_schema_changes() {
         until_ms: 1,
     });
     changing.indexes.push(dropped);
-    assert_eq!(changing.settled(), before);
+    assert_eq!(changing.without_pending_changes(), before);
 }

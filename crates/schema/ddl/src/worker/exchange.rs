@@ -92,7 +92,7 @@ impl Step<'_> {
         };
         // A partition is stored like an unpartitioned table with the same definition.
         target.partition = None;
-        Ok((source, target.settled()))
+        Ok((source, target.without_pending_changes()))
     }
 
     pub(super) async fn switch_table(&mut self) -> Result<()> {

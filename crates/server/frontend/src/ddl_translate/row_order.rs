@@ -52,7 +52,7 @@ pub(super) fn row_order<'d>(ctx: &mut SessionContext, ddl: &'d Ddl) -> Result<Op
         if before.view.is_some() || before.sequence.is_some() {
             return Err(Error::wrong_object(&target, "BASE TABLE"));
         }
-        let mut after = TableInfo::clone(before).settled();
+        let mut after = TableInfo::clone(before).without_pending_changes();
         if let DdlStatement::AlterTable { actions, .. } = translate(ddl, ctx, &mut Warnings::default())? {
             after = begin_alter(&mut after, 0, &actions, "UTC")?.1;
         }

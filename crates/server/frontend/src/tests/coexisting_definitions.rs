@@ -62,7 +62,7 @@ impl SteppedAlter {
     /// Runs the job until it has published its change.
     async fn published(node: &Node, setup: &str, clauses: &str) -> Self {
         let mut alter = SteppedAlter::begin(node, setup, clauses).await;
-        let shown = |table: &TableRef| (**table).clone().settled().columns;
+        let shown = |table: &TableRef| (**table).clone().without_pending_changes().columns;
         while shown(&latest(&alter.new)) == shown(&alter.pinned) {
             alter.step().await;
         }
@@ -101,7 +101,7 @@ impl SteppedAlter {
         )
         .await;
         let table = latest(&self.new);
-        let settled = (*table).clone().settled();
+        let settled = (*table).clone().without_pending_changes();
         assert_eq!(
             (&table.columns, &table.indexes),
             (&settled.columns, &settled.indexes)

@@ -308,7 +308,7 @@ pub(super) struct TableSnapshot {
 impl TableSnapshot {
     pub(super) fn new(view: &SchemaView, table: &TableInfo) -> Self {
         let (lineage, clustered) = (&table.lineage, table.has_clustered_key());
-        let mut table = table.clone().settled();
+        let mut table = table.clone().without_pending_changes();
         make_key_nonclustered(&mut table, PRIMARY_KEY);
         let index = |index: &IndexInfo| {
             let (mut spec, clustered) = (index_spec(&table, index)?, clustered && index.primary);

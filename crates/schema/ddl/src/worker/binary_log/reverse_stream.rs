@@ -161,7 +161,7 @@ impl Step<'_> {
         }
         let references = self.references(stream, schema);
         let problem = first_new_problem(
-            old.map(|old| references.table_problems(&old.clone().settled())),
+            old.map(|old| references.table_problems(&old.clone().without_pending_changes())),
             references.table_problems(table),
         )?;
         Some(format!("for '{name}', {problem}"))

@@ -73,8 +73,8 @@ impl Replica {
                 "rows of up to {bytes} bytes, which exceed InnoDB's limit of {RECORD_LIMIT_BYTES}"
             ));
         }
-        let known = old.map_or(Vec::new(), |old| problems(&old.clone().settled()));
-        problems(&table.clone().settled())
+        let known = old.map_or(Vec::new(), |old| problems(&old.clone().without_pending_changes()));
+        problems(&table.clone().without_pending_changes())
             .into_iter()
             .find(|problem| !known.contains(problem))
     }
