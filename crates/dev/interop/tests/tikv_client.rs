@@ -1,6 +1,6 @@
 //! Runs the transactional API of TiKV's official Rust client against `ilmenite store`.
 
-#[path = "../../../storage/tikv-server/tests/integration/support.rs"]
+#[path = "../../../storage/tikv-server/tests/system/support.rs"]
 mod support;
 
 use std::time::Duration;

@@ -5,8 +5,8 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_objstore::{Backend, BackendError, BackendResult, ObjectEntry, StorageErrorKind};
 
 use crate::bucket_state::{BucketFault, BucketState};
@@ -124,7 +124,7 @@ fn refused(op: Op, trouble: BucketFault) -> Option<BackendError> {
     Some(BackendError::new(kind, format!("simulated: {text}")))
 }
 
-#[async_trait]
+#[boxed_async]
 impl Backend for SimObjects {
     async fn put(&self, path: &str, data: Bytes) -> BackendResult<()> {
         let path = self.full(path);

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::{Catalog, WakeTransport};
 use ilmenite_ddl::{Ddl, ShuffleTransport};
 
@@ -45,7 +45,7 @@ impl SimNetwork {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl WakeTransport for SimNetwork {
     async fn wake(&self, status_address: &str, topics: u8) -> Result<(), String> {
         let catalog = self.deliver(status_address).await?.catalog.upgrade();
@@ -56,7 +56,7 @@ impl WakeTransport for SimNetwork {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl ShuffleTransport for SimNetwork {
     async fn push(&self, status_address: &str, message: Vec<u8>) -> Result<(), String> {
         let (world, rates) = (&self.world, self.world.rates());

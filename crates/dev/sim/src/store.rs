@@ -5,8 +5,8 @@ mod ingest;
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_store::{
     ChangeFeed, ChangeFeedRequest, ChangeSorter, ChangeSource, CommitRequest, Error, FallibleIter, GcHold,
     Ingest, KeyChange, KeyRange, KvBatch, LockRequest, LockedKeys, OrderedFeed, Region, Result, Scan,
@@ -220,7 +220,7 @@ impl Drop for WaitForGraphGuard<'_> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Store for SimStore {
     async fn timestamp(&self) -> Result<Timestamp> {
         self.send(Op::Timestamp).await?;
@@ -493,7 +493,7 @@ struct SimChanges {
     request: ChangeFeedRequest,
 }
 
-#[async_trait]
+#[boxed_async]
 impl ChangeSource for SimChanges {
     async fn poll(&mut self, sorter: &mut ChangeSorter, deadline: Instant) -> Result<Timestamp> {
         let after = sorter.resolved();
@@ -535,7 +535,7 @@ struct SimScan {
     ended: bool,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Scan for SimScan {
     async fn next_batch(&mut self, batch: &mut KvBatch) -> Result<bool> {
         batch.clear();

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_task::{Cleanup, GatherInput, Plan, PlanInput, SubtaskContext, Task, TaskError, TaskKind};
 use serde_json::{Value, json};
 
@@ -41,7 +41,7 @@ impl SimTaskKind {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl TaskKind for SimTaskKind {
     fn name(&self) -> &'static str {
         self.inner.name()

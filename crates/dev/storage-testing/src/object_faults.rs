@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 use parking_lot::Mutex;
 
 use ilmenite_objstore::{
@@ -235,7 +235,7 @@ fn spoil_bytes(data: Bytes, fault: Fault) -> Bytes {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Backend for FaultStore {
     async fn put(&self, path: &str, data: Bytes) -> BackendResult<()> {
         self.plain(Op::Put, path, self.inner.put(path, data)).await

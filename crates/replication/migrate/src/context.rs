@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use ilmenite_alter::{JobOrigin, JobSettings};
 use ilmenite_auth::UserPrivileges;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::Result;
 use ilmenite_plan::ResultColumn;
 use ilmenite_replica::Channel;
@@ -42,7 +42,7 @@ impl LocalRows {
 }
 
 /// A SQL session on this server. Dropping it rolls back its transaction and releases its locks.
-#[async_trait]
+#[boxed_async]
 pub trait LocalSession: Send {
     async fn query(&mut self, sql: &str) -> Result<LocalRows>;
 

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_task::{Cleanup, GatherInput, Plan, PlanInput, SubtaskContext, Task, TaskError, TaskKind};
 use serde_json::Value;
 
@@ -27,7 +27,7 @@ const STEPS: [&str; 6] = {
     [read, merge, collect, "read-index", "merge-sort", "write&ingest"]
 };
 
-#[async_trait]
+#[boxed_async]
 impl TaskKind for BackfillKind {
     fn name(&self) -> &'static str {
         if self.resolves_duplicates {

@@ -4,9 +4,9 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_alter::{DdlError, VerifyLevel};
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, Timestamp};
 use ilmenite_table::note_range;
 use ilmenite_task::{
@@ -43,7 +43,7 @@ struct VerifyCursor {
     scan: ScanCursor,
 }
 
-#[async_trait]
+#[boxed_async]
 impl TaskKind for FinishKind {
     fn name(&self) -> &'static str {
         FINISH_KIND

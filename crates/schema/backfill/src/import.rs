@@ -37,8 +37,8 @@
 
 use std::ops::Range;
 
-use async_trait::async_trait;
 use ilmenite_alter::{ImportInto, JobWarning, Result, SourceFile};
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_store::KvBatch;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
@@ -73,7 +73,7 @@ pub struct ImportPart<'a> {
 }
 
 /// The source of an import's new rows, which come from data files or from the encoded rows of a query.
-#[async_trait]
+#[boxed_async]
 pub trait RowSource: Send + Sync + 'static {
     /// Passes all rows of one part to `rows`. Fails with error 8173 if the import writes directly to a table
     /// in use and these rows cannot be added that way.
@@ -110,7 +110,7 @@ impl ImportDiagnostics {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 pub trait ImportRowSink: Send {
     /// Consumes a batch of rows in storage format, keyed by record key, and may modify the batch. `share` is
     /// the fraction of the file part read so far, from 0 to 1.

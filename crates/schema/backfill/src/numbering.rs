@@ -9,9 +9,9 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use futures::TryStreamExt;
 use ilmenite_alter::{DdlError, Result};
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_codec::row::RowWriter;
 use ilmenite_store::KvBatch;
 use ilmenite_table::NumberColumn;
@@ -147,7 +147,7 @@ impl NumberKind {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl TaskKind for NumberKind {
     fn name(&self) -> &'static str {
         NUMBER_KIND

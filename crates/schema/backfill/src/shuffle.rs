@@ -17,7 +17,7 @@ mod layout;
 mod outbox;
 mod shuffle_task;
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 
 pub use inbox::Inboxes;
 pub use layout::{RangeOwner, SampledIndex, ShuffleLayout, ShuffleNode};
@@ -25,7 +25,7 @@ pub(super) use outbox::{Outbox, SentEntries};
 pub use shuffle_task::{LOST_STEPS, READ_LOST_STEP, ShuffleKind};
 
 /// The transport that delivers shuffled index entries to another node.
-#[async_trait]
+#[boxed_async]
 pub trait ShuffleTransport: Send + Sync + 'static {
     /// Makes the node at `status_address` call `Ddl::receive(message)` and returns the result. Errors are
     /// only logged. The message contains row data, so the transport must protect it against eavesdropping and

@@ -29,10 +29,10 @@ mod range_validator;
 mod rewrite;
 mod validate_task;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_alter::{DdlError, Result};
 use ilmenite_base::ErrorClass;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::TableInfo;
 use ilmenite_codec::HandleRef;
 use ilmenite_codec::key::decode_record_handle;
@@ -47,7 +47,7 @@ pub use validate_task::{VALIDATE_KIND, ValidateKind, ValidateOutput};
 
 /// A constraint that existing rows are validated against. A new instance is created for each range of the
 /// table.
-#[async_trait]
+#[boxed_async]
 pub(crate) trait RowCheck: Send {
     /// Returns the first row of the batch that violates the constraint, if any. `first_row_number` is the
     /// 1-based number of the batch's first row in the table, for error messages.

@@ -8,10 +8,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures::TryStreamExt;
 use ilmenite_base::{background, json_codec};
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_sort::{PlannedRange, RunMeta, RunSetWriter, TARGET_RUN_BYTES, WriterOptions, key_successor};
 use ilmenite_store::{EntryDigest, KeyRange, KvBatch, Timestamp};
@@ -458,7 +458,7 @@ fn plan_copy(
         .collect()
 }
 
-#[async_trait]
+#[boxed_async]
 impl TaskKind for CopyKind {
     fn name(&self) -> &'static str {
         Self::NAME

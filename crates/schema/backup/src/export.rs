@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_base::{background, json_codec};
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::{ColumnInfo, TableId, TableInfo};
 use ilmenite_codec::RowDecoder;
 use ilmenite_codec::key::{decode_record_handle, record_range};
@@ -315,7 +315,7 @@ fn plan_write(input: &PlanInput<'_>) -> Result<Plan, TaskError> {
     })
 }
 
-#[async_trait]
+#[boxed_async]
 impl TaskKind for ExportKind {
     fn name(&self) -> &'static str {
         Self::NAME

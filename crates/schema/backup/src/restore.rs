@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use ilmenite_base::{background, json_codec};
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::{IndexId, TableId};
 use ilmenite_codec::index::renumber_partition;
 use ilmenite_codec::key::{
@@ -302,7 +302,7 @@ impl<'a> RunIngester<'a> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl TaskKind for RestoreKind {
     fn name(&self) -> &'static str {
         Self::NAME

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use ilmenite_base::Notifier;
+use ilmenite_boxed_async::boxed_async;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -55,7 +55,7 @@ const WORKER_TOPICS: [Topic; 3] = [Topic::Nodes, Topic::Schema, Topic::Tasks];
 const BUSY: u8 = 128;
 
 /// The transport that delivers wakeups to other nodes.
-#[async_trait]
+#[boxed_async]
 pub trait WakeTransport: Send + Sync + 'static {
     /// Makes the node at `status_address` call `Catalog::woken(topics)`. Errors are only logged.
     async fn wake(&self, status_address: &str, topics: u8) -> Result<(), String>;
@@ -241,7 +241,7 @@ mod tests {
         go: Semaphore,
     }
 
-    #[async_trait]
+    #[boxed_async]
     impl WakeTransport for BlockingTransport {
         async fn wake(&self, _: &str, topics: u8) -> Result<(), String> {
             self.started.fetch_add(1, Ordering::SeqCst);

@@ -4,7 +4,7 @@
 //! verification of an index independent of the build's projection: verification reads more rows whole than
 //! the build, so a projection that lacked a column would give different entries for those rows.
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::{IndexId, TableInfo};
 use ilmenite_codec::{HandleLayout, RowEncoder};
 use ilmenite_coprocessor::{ProjectedColumns, ProjectedScan};
@@ -157,7 +157,7 @@ impl Sample {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Scan for SamplingScan {
     async fn next_batch(&mut self, batch: &mut KvBatch) -> ilmenite_store::Result<bool> {
         if self.remaining == 0 {

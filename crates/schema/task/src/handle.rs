@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use parking_lot::Mutex;
 use serde_json::Value;
 
@@ -11,7 +11,7 @@ use crate::{Progress, RetryStatus, TaskError};
 
 /// The destination of a subtask's checkpoints, which are written immediately. Progress and retries are
 /// instead written with the next heartbeat.
-#[async_trait]
+#[boxed_async]
 pub(crate) trait ReportSink: Send + Sync {
     async fn checkpoint(&self, checkpoint: Value) -> Result<(), TaskError>;
 }

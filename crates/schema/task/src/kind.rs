@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
@@ -88,7 +88,7 @@ pub enum Cleanup {
     More,
 }
 
-#[async_trait]
+#[boxed_async]
 pub trait TaskKind: Send + Sync + 'static {
     fn name(&self) -> &'static str;
 

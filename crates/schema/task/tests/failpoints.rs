@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use async_trait::async_trait;
 use ilmenite_base::ErrorClass;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::{Catalog, CatalogConfig};
 use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
@@ -19,7 +19,7 @@ struct CountingKind {
     up_to: u64,
 }
 
-#[async_trait]
+#[boxed_async]
 impl TaskKind for CountingKind {
     fn name(&self) -> &'static str {
         "counts"

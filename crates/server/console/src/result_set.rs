@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ResultSink, Row as Values};
 use ilmenite_plan::ResultColumn;
@@ -82,7 +82,7 @@ impl<'a> Row<'a> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl ResultSink for ResultSet {
     async fn columns(&mut self, columns: &Arc<[ResultColumn]>) -> Result<()> {
         // A procedure can send several result sets, of which the last is retained.

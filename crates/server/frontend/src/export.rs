@@ -5,7 +5,6 @@ mod programs;
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_alter::DdlError;
 use ilmenite_backup::{
@@ -13,6 +12,7 @@ use ilmenite_backup::{
     ExportSpec, ExportTotals, ExportedFile, delete_files, file_stem, write_sums,
 };
 use ilmenite_base::{memory, rng};
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::directory_of;
 use ilmenite_catalog::{DatabaseProgram, MetaReader, SchemaInfo, TableInfo};
 use ilmenite_error::{Error, Result};
@@ -436,7 +436,7 @@ struct FileSink<'a> {
     files: Option<ExportFileSetWriter<'a>>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl ResultSink for FileSink<'_> {
     async fn columns(&mut self, columns: &Arc<[ResultColumn]>) -> Result<()> {
         let column = |column: &ResultColumn| Column {

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_auth::{Grants, UserPrivileges};
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::NodeRole;
 use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
@@ -103,7 +103,7 @@ pub(crate) struct Captured {
     pub file: Bytes,
 }
 
-#[async_trait]
+#[boxed_async]
 impl ResultSink for Captured {
     async fn columns(&mut self, columns: &Arc<[ResultColumn]>) -> Result<()> {
         self.columns = columns.to_vec();

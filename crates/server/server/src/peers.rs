@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use axum::http::{HeaderMap, HeaderValue, header};
 use ilmenite_auth::same;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::WakeTransport;
 use ilmenite_session::NodeServices;
 
@@ -48,7 +48,7 @@ impl HttpWake {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl WakeTransport for HttpWake {
     async fn wake(&self, status_address: &str, topics: u8) -> Result<(), String> {
         let answer = self

@@ -11,11 +11,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use axum::body::to_bytes;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use ilmenite_base::rng;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_ddl::ShuffleTransport;
 use ilmenite_session::NodeServices;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
@@ -88,7 +88,7 @@ impl HttpShuffle {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl ShuffleTransport for HttpShuffle {
     async fn push(&self, status_address: &str, message: Vec<u8>) -> Result<(), String> {
         let body = self

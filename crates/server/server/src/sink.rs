@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_base::memory::LARGE_VALUE_BYTES;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ProcedureResult, ResultSink, Row, SessionStatus, Spool};
 use ilmenite_frontend::Session;
@@ -113,7 +113,7 @@ fn large_bytes(row: &[Datum]) -> usize {
     lengths.filter(|bytes| *bytes >= LARGE_VALUE_BYTES).sum()
 }
 
-#[async_trait]
+#[boxed_async]
 impl ResultSink for Sink<'_> {
     async fn columns(&mut self, columns: &Arc<[ResultColumn]>) -> Result<()> {
         let collation = self.collation;

@@ -11,7 +11,7 @@ mod distinct;
 use std::hash::{BuildHasher, Hasher};
 
 use ahash::{AHashMap, RandomState};
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateCall, AggregateState, Comparer, EvalContext, Expr, append_group_key};
 use ilmenite_plan::{Aggregate, AggregatePushdown, EvalRequirements, Node};
@@ -336,7 +336,7 @@ fn part_of(hasher: &RandomState, key: &[u8]) -> usize {
     state.finish() as usize % PARTS
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for AggregateExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::Result;
 use ilmenite_expr::{Comparer, EvalContext, Expr, JsonTable, Op, append_group_key};
 use ilmenite_plan::expr_analysis::walk;
@@ -27,7 +27,7 @@ impl Dual {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for Dual {
     async fn next(&mut self, _rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
@@ -38,7 +38,7 @@ impl Executor for Dual {
 
 pub(crate) struct Empty;
 
-#[async_trait]
+#[boxed_async]
 impl Executor for Empty {
     async fn next(&mut self, _rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
@@ -76,7 +76,7 @@ impl<'p> DerivedTableExecutor<'p> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for DerivedTableExecutor<'_> {
     fn want(&mut self, rows: usize) {
         self.input.want(rows);
@@ -110,7 +110,7 @@ impl<'p> Values<'p> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for Values<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
@@ -141,7 +141,7 @@ impl<'p> JsonRows<'p> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for JsonRows<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
@@ -189,7 +189,7 @@ impl<'p> Filter<'p> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for Filter<'_> {
     fn want(&mut self, rows: usize) {
         self.input.want(rows);
@@ -255,7 +255,7 @@ impl<'p> Project<'p> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for Project<'_> {
     fn want(&mut self, rows: usize) {
         self.input.want(rows);
@@ -364,7 +364,7 @@ impl<'p> RollupExpandExecutor<'p> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for RollupExpandExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
@@ -446,7 +446,7 @@ impl<'p> LimitExecutor<'p> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for LimitExecutor<'_> {
     fn skipped_rows(&self) -> u64 {
         self.skipped
@@ -491,7 +491,7 @@ impl<'p> TruncateColumnsExecutor<'p> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for TruncateColumnsExecutor<'_> {
     fn want(&mut self, rows: usize) {
         self.input.want(rows);

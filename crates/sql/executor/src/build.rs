@@ -1,7 +1,7 @@
 //! Builds the operator for each kind of plan node. Operators call back into this module to build their
 //! inputs, often lazily, so it forms a dependency cycle with them.
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::Result;
 use ilmenite_plan::{Node, NodeKind};
 
@@ -115,7 +115,7 @@ struct LimitedScan<'p> {
     chosen: Option<Box<dyn Executor + 'p>>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for LimitedScan<'_> {
     fn want(&mut self, rows: usize) {
         self.wanted = Some(rows);

@@ -1,7 +1,7 @@
 //! Materialization of a CTE that is referenced more than once. The first reader computes its rows, and the
 //! other readers reuse them.
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::Result;
 use ilmenite_plan::Node;
 
@@ -125,7 +125,7 @@ impl CteExecutor {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for CteExecutor {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         let kept = rt.subqueries.kept(rt, self.subquery).await?;

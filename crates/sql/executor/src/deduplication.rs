@@ -2,7 +2,7 @@
 //! out, rows with new keys are spilled and emitted after all other rows, still in input order.
 
 use ahash::AHashSet;
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 
 use super::basic_operators::group_key;
 use super::runtime::{Executor, MemoryGuard, Runtime};
@@ -118,7 +118,7 @@ impl<'p> Distinct<'p> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for Distinct<'_> {
     fn want(&mut self, rows: usize) {
         self.input.want(rows);

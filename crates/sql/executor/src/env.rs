@@ -4,7 +4,7 @@ use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::{Catalog, TableId, TableInfo, TableRef};
 use ilmenite_error::Result;
 use ilmenite_plan::VirtualTable;
@@ -74,7 +74,7 @@ pub trait PinnedTables: Sync {
 }
 
 /// Produces the rows of virtual tables.
-#[async_trait]
+#[boxed_async]
 pub trait VirtualRows: Sync {
     /// Returns the table's rows, optionally omitting those that `filter` rejects. Each row has one datum per
     /// column.

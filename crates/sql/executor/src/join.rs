@@ -13,7 +13,7 @@ mod merge;
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, SubqueryId};
 use ilmenite_plan::{EvalRequirements, Join, JoinKind, JoinMethod, SemiJoin, Slot, SubqueryResultMode};
@@ -94,7 +94,7 @@ struct ApplyExecutor<'p> {
     matching: JoinMatcher<'p>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for ApplyExecutor<'_> {
     fn want(&mut self, _: usize) {
         self.left.want(1);
@@ -216,7 +216,7 @@ impl<'p> SemiJoinExecutor<'p> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for SemiJoinExecutor<'_> {
     fn want(&mut self, rows: usize) {
         self.input.want(rows);

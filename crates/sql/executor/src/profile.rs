@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use ahash::AHashMap;
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::Result;
 use ilmenite_plan::{ExplainRow, Node, NodeId};
 use parking_lot::Mutex;
@@ -149,7 +149,7 @@ struct ProfiledExecutor<'p> {
     operator: Arc<OperatorCounters>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for ProfiledExecutor<'_> {
     fn want(&mut self, rows: usize) {
         self.inner.want(rows);

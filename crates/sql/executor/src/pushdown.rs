@@ -4,8 +4,8 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::TableInfo;
 use ilmenite_coprocessor::{RowStream, RunOptions};
 use ilmenite_error::Result;
@@ -170,7 +170,7 @@ impl PushedScan {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for PushedScan {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();

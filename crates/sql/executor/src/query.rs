@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use futures::future::BoxFuture;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::Result;
 use ilmenite_expr::{EvalContext, Expr};
 use ilmenite_plan::{EvalRequirements, Node, NodeKind, QueryPlan, SubqueryPlan};
@@ -88,7 +88,7 @@ struct SentRowProjection<'p> {
     batch: std::vec::IntoIter<Row>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for SentRowProjection<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         if self.batch.len() == 0 && self.input.next(rt, out).await? {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ahash::AHashSet;
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::{Error, Result};
 use ilmenite_plan::RecursiveCtePlan;
 
@@ -75,7 +75,7 @@ impl<'p> RecursiveExecutor<'p> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for RecursiveExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         loop {
@@ -110,7 +110,7 @@ impl WorkingTableScan {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for WorkingTableScan {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         let kept = rt.subqueries.working(self.subquery)?;

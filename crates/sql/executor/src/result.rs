@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::Result;
 use ilmenite_plan::ResultColumn;
 use ilmenite_types::Datum;
@@ -60,7 +60,7 @@ pub enum ProcedureResult {
 ///
 /// Batches are delivered as they are produced, with no further buffering, so a slow sink applies backpressure
 /// to the statement.
-#[async_trait]
+#[boxed_async]
 pub trait ResultSink: Send {
     async fn columns(&mut self, columns: &Arc<[ResultColumn]>) -> Result<()>;
     async fn rows(&mut self, rows: &[Row]) -> Result<()>;

@@ -7,10 +7,10 @@ mod subquery_results;
 
 use std::sync::{Arc, Weak};
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use ilmenite_base::{ErrorClass, off_the_runtime};
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, EvalContext, Expr, RecordedCalls, Subqueries, SubqueryId};
 use ilmenite_plan::{EvalRequirements, Node, SemiJoin, SubqueryPlan, SubqueryResultMode};
@@ -194,7 +194,7 @@ impl Runtime<'_> {
 }
 
 /// A running row-based operator. Its parent pulls rows from it in batches.
-#[async_trait]
+#[boxed_async]
 pub(crate) trait Executor: Send {
     /// Replaces the contents of `out` with the next non-empty batch. Returns `false` when no rows remain.
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool>;

@@ -4,8 +4,8 @@
 //! with that item and the error follows, because MySQL keeps the assignments before an error. A second row is
 //! returned without values, and ends the query.
 
-use async_trait::async_trait;
 use ilmenite_base::ErrorClass;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{EvalContext, Expr, Op, StatementFacts, UserVariable, convert_for_column};
 use ilmenite_plan::{EvalRequirements, IntoTarget};
@@ -32,7 +32,7 @@ impl<'p> IntoVariables<'p> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for IntoVariables<'_> {
     fn skipped_rows(&self) -> u64 {
         self.input.skipped_rows()

@@ -1,7 +1,7 @@
 //! The set operators UNION, EXCEPT and INTERSECT.
 
 use ahash::AHashMap;
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::Result;
 use ilmenite_plan::{SetKind, SetOp, Union};
 
@@ -36,7 +36,7 @@ impl<'p> UnionExecutor<'p> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for UnionExecutor<'_> {
     fn want(&mut self, rows: usize) {
         self.wanted = Some(rows);
@@ -178,7 +178,7 @@ impl<'p> SetOpExecutor<'p> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for SetOpExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();

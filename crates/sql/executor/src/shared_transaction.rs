@@ -7,7 +7,7 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::{TableRef, TriggerEvent, TriggerTiming};
 use ilmenite_error::{Error, Result};
 use ilmenite_store::Transaction;
@@ -16,7 +16,7 @@ use tokio::sync::{RwLock, RwLockMappedWriteGuard, RwLockReadGuard, RwLockWriteGu
 use crate::result::Row;
 
 /// Runs the triggers of a statement. The session implements it.
-#[async_trait]
+#[boxed_async]
 pub trait ProgramHost: Sync {
     fn transaction(&self) -> &SharedTransaction;
 

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 
 use super::basic_operators::limit_values;
 use super::runtime::{BATCH_ROWS, BatchLimit, Executor, MemoryGuard, Runtime, row_bytes};
@@ -274,7 +274,7 @@ impl Merge {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for SortExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();
@@ -331,7 +331,7 @@ impl<'p> SortedPrefixLimit<'p> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for SortedPrefixLimit<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();

@@ -31,7 +31,7 @@ mod scan;
 mod semi_join;
 mod stream;
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::Result;
 use ilmenite_expr::vectorized::Batch;
 use ilmenite_plan::Node;
@@ -94,7 +94,7 @@ impl VectorizedExecutor<'_> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for VectorizedExecutor<'_> {
     fn want(&mut self, rows: usize) {
         self.wanted = Some(rows);

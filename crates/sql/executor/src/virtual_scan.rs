@@ -1,6 +1,6 @@
 //! Scans a virtual table, such as a table of `information_schema`.
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::Result;
 use ilmenite_plan::{EvalRequirements, VirtualScan};
 
@@ -65,7 +65,7 @@ fn filter_of(scan: &VirtualScan, rt: &Runtime<'_>) -> Result<VirtualFilter> {
     Ok(filter)
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for VirtualTableExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();

@@ -5,7 +5,7 @@
 use std::cmp::Ordering;
 use std::collections::VecDeque;
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::Result;
 use ilmenite_expr::{
     AggregateCall, AggregateKind, AggregateState, Comparer, EvalContext, FrameBound, WindowCall,
@@ -127,7 +127,7 @@ impl<'p> WindowExecutor<'p> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for WindowExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use ilmenite_alter::ImportInto;
 use ilmenite_base::clock;
 use ilmenite_base::memory::MemoryTracker;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::Catalog;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{
@@ -24,7 +24,7 @@ use crate::settings::ImportReadSettings;
 
 /// The node state that SET and default expressions can use in addition to the row: sequences, named locks,
 /// variables and the server's version.
-#[async_trait]
+#[boxed_async]
 pub trait ExpressionServices: Send + Sync + 'static {
     /// Returns access to sequences with the current privileges of `account`, which has the form `user@host`.
     async fn sequences(&self, account: &str) -> Result<Arc<dyn Sequences>>;

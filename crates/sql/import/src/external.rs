@@ -8,8 +8,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use ilmenite_base::{ErrorClass, RetryPolicy};
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_ddl::ImportRowSink;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{Row, StoredRows};
@@ -28,13 +28,13 @@ const REGISTRATION: RetryPolicy = RetryPolicy {
 };
 
 /// A supplier of another table's rows, in the form that [`StoredRows::take_copied`] describes.
-#[async_trait]
+#[boxed_async]
 pub trait RecordSource: Send + Sync {
     /// Passes all records of one part to `sink`. A part is read again if its subtask is retried.
     async fn read(&self, part: usize, sink: &mut dyn RecordSink) -> Result<()>;
 }
 
-#[async_trait]
+#[boxed_async]
 pub trait RecordSink: Send {
     /// Consumes a batch of records. `share` is the fraction of the part read so far, from 0 to 1.
     async fn take(&mut self, records: Vec<Row>, share: f64) -> Result<()>;
@@ -74,7 +74,7 @@ pub(crate) struct RecordConverter<'a, 'p> {
     pub rows: &'a mut dyn ImportRowSink,
 }
 
-#[async_trait]
+#[boxed_async]
 impl RecordSink for RecordConverter<'_, '_> {
     async fn take(&mut self, records: Vec<Row>, share: f64) -> Result<()> {
         self.batch.clear();

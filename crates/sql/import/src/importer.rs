@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use futures::future::BoxFuture;
 use ilmenite_alter::{DdlError, ImportInto, JobWarning};
 use ilmenite_base::ErrorClass;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::{Catalog, TableInfo};
 use ilmenite_ddl::{ImportDiagnostics, ImportPart, ImportRowSample, ImportRowSink, RowSource};
 use ilmenite_error::{Error, Result, Warning, code};
@@ -78,7 +78,7 @@ pub struct Importer {
     sources: RecordSources,
 }
 
-#[async_trait]
+#[boxed_async]
 impl RowSource for Importer {
     async fn read(
         &self,

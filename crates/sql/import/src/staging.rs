@@ -6,9 +6,9 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_base::{ErrorClass, off_the_runtime};
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ResultSink, Row, SpillDir, encode_row};
 use ilmenite_formats::LiteralConverter;
@@ -99,7 +99,7 @@ impl StagedRows {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl ResultSink for StagedRows {
     async fn columns(&mut self, columns: &Arc<[ResultColumn]>) -> Result<()> {
         self.types = columns.iter().map(|column| column.field_type.clone()).collect();

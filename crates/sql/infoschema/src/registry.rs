@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{Row, VirtualFilter};
 use ilmenite_plan::{VirtualTable, virtual_schema};
@@ -86,7 +86,7 @@ pub fn resolve(schema: &str, table: &str) -> Option<Arc<Table>> {
 /// passed to a node at startup.
 pub struct SystemTables;
 
-#[async_trait]
+#[boxed_async]
 impl VirtualTables for SystemTables {
     fn all(&self) -> Vec<Arc<dyn VirtualTable>> {
         all_tables()

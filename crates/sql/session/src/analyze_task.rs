@@ -14,10 +14,10 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures::FutureExt;
 use ilmenite_base::{ErrorClass, rng};
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::{Catalog, ColumnId, TableInfo};
 use ilmenite_error::{Error, Result};
 use ilmenite_sort::MemoryBudget;
@@ -178,7 +178,7 @@ impl AnalyzeKind {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl TaskKind for AnalyzeKind {
     fn name(&self) -> &'static str {
         KIND

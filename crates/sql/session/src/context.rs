@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use async_trait::async_trait;
 use ilmenite_alter::JobOrigin;
 use ilmenite_auth::quote::authorization;
 use ilmenite_auth::{TlsClient, UserPrivileges};
 use ilmenite_base::memory::MemoryTracker;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::{SchemaView, TableRef, TriggerInfo};
 use ilmenite_error::{Error, Result, Warnings};
 use ilmenite_executor::{Row, Settings, StatementContext, StatementEnv, VirtualFilter, VirtualRows};
@@ -328,7 +328,7 @@ impl SessionContext {
 
 /// The tables of `information_schema`, `performance_schema` and `mysql` whose rows are computed. They
 /// describe sessions, so a higher crate defines them and passes them to [`NodeServices::open`].
-#[async_trait]
+#[boxed_async]
 pub trait VirtualTables: Sync {
     fn all(&self) -> Vec<Arc<dyn VirtualTable>>;
 
@@ -346,7 +346,7 @@ pub trait VirtualTables: Sync {
 
 /// Runs the bodies of triggers and stored functions. The implementation switches to the program's database,
 /// SQL mode and privileges, and restores them. It must keep `ctx.statement`.
-#[async_trait]
+#[boxed_async]
 pub trait StoredPrograms: Send + Sync {
     /// Runs one trigger for one row.
     async fn run_trigger(&self, ctx: &mut SessionContext, firing: TriggerFiring<'_>) -> Result<()>;
@@ -379,7 +379,7 @@ pub struct TriggerFiring<'a> {
     pub assigned: &'a mut [bool],
 }
 
-#[async_trait]
+#[boxed_async]
 impl VirtualRows for SessionContext {
     async fn rows(&self, table: &Arc<dyn VirtualTable>, filter: &VirtualFilter) -> Result<Vec<Row>> {
         self.engine.virtual_tables.rows(self, &**table, filter).await

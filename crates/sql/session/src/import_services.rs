@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use ilmenite_auth::{Account, UserPrivileges};
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::Catalog;
 use ilmenite_error::Result;
 use ilmenite_expr::{Sequences, UserLocks, Variables};
@@ -42,7 +42,7 @@ impl ImportServices {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl ExpressionServices for ImportServices {
     async fn sequences(&self, account: &str) -> Result<Arc<dyn Sequences>> {
         // Read the accounts from the store, because a job can resume before the node has cached them.

@@ -6,8 +6,8 @@
 
 use std::collections::VecDeque;
 
-use async_trait::async_trait;
 use bytes::{Buf, Bytes};
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_codec::key::{COMMON_HANDLE_MIN_LEN, RECORD_PREFIX_LEN};
 use ilmenite_codec::memcomparable::{INT_FLAG, NULL_FLAG, VARINT_FLAG, cut_one};
 use ilmenite_codec::row::{Cell, RowWriter};
@@ -206,7 +206,7 @@ impl ProjectedScan {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Scan for ProjectedScan {
     async fn next_batch(&mut self, batch: &mut KvBatch) -> Result<bool> {
         batch.clear();

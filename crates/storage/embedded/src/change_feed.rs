@@ -20,8 +20,8 @@ pub(crate) mod watch;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 use tokio::time::{Instant, timeout_at};
 
 use crate::core::Core;
@@ -88,7 +88,7 @@ impl EmbeddedChanges {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl ChangeSource for EmbeddedChanges {
     async fn poll(&mut self, sorter: &mut ChangeSorter, deadline: Instant) -> Result<Timestamp> {
         if self.round.is_none() && self.has_scanned && Instant::now() < deadline {

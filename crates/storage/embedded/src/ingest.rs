@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use fjall::{PersistMode, UserKey, UserValue};
+use ilmenite_boxed_async::boxed_async;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
@@ -249,7 +249,7 @@ impl Writer {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Ingest for EmbeddedIngest {
     async fn write(&mut self, batch: &KvBatch) -> Result<()> {
         if batch.is_empty() {

@@ -7,7 +7,7 @@ mod snapshot_renewal;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 
 use crate::dead_spans::discovery;
 use crate::delta::ValueReader;
@@ -492,7 +492,7 @@ impl EmbeddedScan {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Scan for EmbeddedScan {
     async fn next_batch(&mut self, batch: &mut KvBatch) -> Result<bool> {
         self.read_batch(batch)

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 
 use crate::change_feed;
 use crate::commit;
@@ -140,7 +140,7 @@ impl Drop for EmbeddedStore {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Store for EmbeddedStore {
     /// Returns `true`, because this process holds the lock on the directory.
     fn exclusive(&self) -> bool {

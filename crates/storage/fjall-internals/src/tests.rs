@@ -277,7 +277,7 @@ fn compactions_write_two_level_indexes_in_new_and_upgraded_keyspaces() {
 }
 
 #[test]
-fn internals_are_named_only_in_this_module() {
+fn embedded_engine_names_no_internals() {
     /// The libraries below fjall, and the hidden items of fjall whose names are unambiguous.
     const INTERNALS: &[&str] = &[
         "lsm_tree",
@@ -298,13 +298,9 @@ fn internals_are_named_only_in_this_module() {
         "worker_threads_unchecked",
         "write_buffer_size",
     ];
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let module = root.join("src/fjall_internals");
-    let (mut paths, mut checked, mut found) = (vec![root.to_path_buf()], 0, Vec::new());
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../embedded");
+    let (mut paths, mut checked, mut found) = (vec![root], 0, Vec::new());
     while let Some(path) = paths.pop() {
-        if path.with_extension("") == module {
-            continue;
-        }
         if path.is_dir() {
             paths.extend(file_names(&path).iter().map(|name| path.join(name)));
         } else if path.extension().is_some_and(|extension| extension == "rs") {
@@ -316,8 +312,5 @@ fn internals_are_named_only_in_this_module() {
         }
     }
     assert!(checked > 50, "only {checked} source files were found");
-    assert!(
-        found.is_empty(),
-        "move these uses into fjall_internals: {found:#?}"
-    );
+    assert!(found.is_empty(), "move these uses into this crate: {found:#?}");
 }

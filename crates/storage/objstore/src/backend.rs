@@ -6,8 +6,8 @@
 use std::fmt;
 use std::ops::Range;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 
 use crate::error::StorageErrorKind;
 
@@ -43,7 +43,7 @@ pub struct ObjectEntry {
 
 /// An object store client. Paths are relative to the bucket or directory, and their segments are separated by
 /// '/'.
-#[async_trait]
+#[boxed_async]
 pub trait Backend: Send + Sync + fmt::Debug + 'static {
     async fn put(&self, path: &str, data: Bytes) -> BackendResult<()>;
 

@@ -19,9 +19,9 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
+use ilmenite_boxed_async::boxed_async;
 use object_store::path::Path;
 use object_store::{
     Attribute, GetOptions, GetRange, GetResult, ObjectMeta, ObjectStore, PutMode, PutOptions,
@@ -171,7 +171,7 @@ fn object(path: &str) -> BackendResult<Path> {
     Path::parse(path).map_err(|error| BackendError::new(StorageErrorKind::Invalid, error.to_string()))
 }
 
-#[async_trait]
+#[boxed_async]
 impl Backend for CloudBackend {
     async fn put(&self, path: &str, data: Bytes) -> BackendResult<()> {
         self.upload(path, data, PutMode::Overwrite).await.map(drop)

@@ -14,9 +14,9 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_base::rng;
+use ilmenite_boxed_async::boxed_async;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use ring::hmac;
 
@@ -115,7 +115,7 @@ impl EncryptedBackend {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Backend for EncryptedBackend {
     async fn put(&self, path: &str, data: Bytes) -> BackendResult<()> {
         self.inner.put(path, self.seal(path, &data)?).await

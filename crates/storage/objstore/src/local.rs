@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_base::{background, rng};
+use ilmenite_boxed_async::boxed_async;
 
 use crate::attempt::Attempt;
 use crate::backend::{Backend, BackendError, BackendResult, ObjectEntry};
@@ -268,7 +268,7 @@ impl LocalBackend {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Backend for LocalBackend {
     async fn put(&self, path: &str, data: Bytes) -> BackendResult<()> {
         self.write(path, data, true).await.map(drop)

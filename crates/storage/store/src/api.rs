@@ -8,9 +8,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_base::json_codec;
+use ilmenite_boxed_async::boxed_async;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -180,7 +180,7 @@ impl Default for ScanOptions {
 
 /// An open scan. Each `next_batch` call replaces the batch's contents with the next pairs in scan order, and
 /// returns `false` at the end.
-#[async_trait]
+#[boxed_async]
 pub trait Scan: Send {
     async fn next_batch(&mut self, batch: &mut KvBatch) -> Result<bool>;
 }
@@ -278,8 +278,8 @@ pub type StallCallback = Arc<dyn Fn(Option<&Error>) + Send + Sync>;
 
 /// A bulk write of sorted pairs. `finish` makes them all visible as versions with one given commit timestamp.
 /// Dropping the ingest without `finish` discards the data.
-#[async_trait]
-pub trait Ingest: Send {
+#[boxed_async]
+pub trait Ingest: Send + 'static {
     /// Registers a callback that is notified of stalls, such as unreachable or busy storage nodes. An
     /// in-process engine never calls it.
     fn on_stall(&mut self, _: StallCallback) {}
@@ -301,7 +301,7 @@ pub trait Ingest: Send {
 ///
 /// `Store::commit` commits them atomically with the remaining writes. `Store::unlock(start_ts, None)` rolls
 /// them back.
-#[async_trait]
+#[boxed_async]
 pub trait StagedWrites: Send + Sync {
     /// Checks and stages mutations, which must be sorted by key. Returns the mutations that could not be
     /// staged and must stay in memory. After an error or cancellation, the transaction can only be rolled
@@ -385,7 +385,7 @@ impl LogShippingStatus {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 pub trait Store: Send + Sync + 'static {
     /// Returns a snapshot timestamp. Every commit acknowledged before the call is visible at it, and no
     /// commit made after the call returns is. Successive timestamps never decrease.

@@ -16,7 +16,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 
 use crate::{Error, KeyChange, KeyRange, Result, SpillDir, Timestamp};
 
@@ -71,7 +71,7 @@ impl ChangeFeedRequest {
 }
 
 /// An open change feed.
-#[async_trait]
+#[boxed_async]
 pub trait ChangeFeed: Send {
     /// Returns the next changes as soon as there are any, and otherwise `Resolved` after about `max_wait`.
     /// Cancelling the call loses nothing. After an error, the feed must be dropped.

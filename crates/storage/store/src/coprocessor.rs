@@ -3,8 +3,8 @@
 //! Requests and results are opaque here. The `coprocessor` crate encodes and decodes them, and the engine
 //! only routes them, splits them by region, and retries them.
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 
 use crate::{KeyRange, Result, Timestamp};
 
@@ -52,7 +52,7 @@ pub struct CoprocessorReply {
 }
 
 /// The replies to a request, in scan order. Dropping the stream cancels the requests in flight.
-#[async_trait]
+#[boxed_async]
 pub trait CoprocessorStream: Send {
     async fn next(&mut self) -> Result<Option<CoprocessorReply>>;
 }

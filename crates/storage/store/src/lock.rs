@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 
 use crate::{KeyRange, Result, Store, Timestamp};
 
@@ -115,7 +115,7 @@ pub struct LockWait {
 }
 
 /// An observer of one transaction's locks. It is dropped when the transaction ends.
-#[async_trait]
+#[boxed_async]
 pub trait LockObserver: Send + Sync {
     /// Passes `request` to `store`, and returns the result.
     async fn lock(&self, store: &dyn Store, request: LockRequest) -> Result<LockedKeys>;

@@ -8,14 +8,14 @@
 //! all data back (`PendingIngests::read_back`) and must abandon the pending timestamp if it finds a
 //! [`IngestConflict`].
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 
 use crate::{KeyRange, KvBatch, Result, Timestamp};
 
 /// The engine interface for ingesting data that stays invisible until a commit publishes it. See the module
 /// documentation and `Store::pending_ingests`.
-#[async_trait]
+#[boxed_async]
 pub trait PendingIngests: Send + Sync {
     /// Returns a unique timestamp for a pending ingest, to be used instead of `Store::ingest_timestamp`.
     async fn timestamp(&self) -> Result<Timestamp>;
@@ -37,7 +37,7 @@ pub trait PendingIngests: Send + Sync {
     async fn abandon(&self, ts: Timestamp) -> Result<()>;
 }
 
-#[async_trait]
+#[boxed_async]
 pub trait PendingIngestScan: Send {
     /// Replaces the contents of `batch` with the next pairs, possibly none, and of `clashes` with the
     /// conflicts among them. Returns `false` at the end.

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 use parking_lot::Mutex;
 
 use crate::validation::{RangeRead, RowPredicate};
@@ -193,7 +193,7 @@ struct RecordedScan {
     is_complete: bool,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Scan for RecordedScan {
     async fn next_batch(&mut self, batch: &mut KvBatch) -> Result<bool> {
         let more = self.scan.next_batch(batch).await?;

@@ -29,9 +29,9 @@
 use std::fmt;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::{try_join, try_join_all};
+use ilmenite_boxed_async::boxed_async;
 
 use crate::scan_diff::ScanDiff;
 use crate::{Error, KeyRange, Result, Scan, ScanOptions, Store, Timestamp};
@@ -96,14 +96,14 @@ impl RangeRead {
 }
 
 /// A reader of committed data, which must not see the writes of the transaction that is being validated.
-#[async_trait]
+#[boxed_async]
 pub trait SnapshotSource: Sync {
     async fn values(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<Option<Bytes>>>;
 
     fn pairs(&self, range: KeyRange, ts: Timestamp) -> Result<Box<dyn Scan>>;
 }
 
-#[async_trait]
+#[boxed_async]
 impl<S: Store + ?Sized> SnapshotSource for S {
     async fn values(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<Option<Bytes>>> {
         self.batch_get(keys, ts).await

@@ -15,8 +15,8 @@ mod rows;
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_store::{
     CHANGE_BATCH_BYTES, ChangeFeed, ChangeFeedRequest, ChangeSorter, ChangeSource, Error, KeyChange,
     OrderedFeed, Result, Timestamp,
@@ -74,7 +74,7 @@ pub(crate) async fn open(
     Ok(Box::new(OrderedFeed::new(&request, source)))
 }
 
-#[async_trait]
+#[boxed_async]
 impl ChangeSource for TikvChanges {
     async fn poll(&mut self, sorter: &mut ChangeSorter, deadline: Instant) -> Result<Timestamp> {
         let stopped = || Error::Bug("the tasks of a change feed have stopped".into());

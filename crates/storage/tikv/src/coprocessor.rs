@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use ilmenite_base::background;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_proto::tikvpb::tikv_client::TikvClient;
 use ilmenite_proto::{coprocessor, metapb};
 use ilmenite_store::{
@@ -126,7 +126,7 @@ impl TikvCoprocessorStream {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl CoprocessorStream for TikvCoprocessorStream {
     async fn next(&mut self) -> Result<Option<CoprocessorReply>> {
         if let Some(error) = &self.failure {

@@ -17,7 +17,7 @@ mod raft_log;
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_store::{Error, Ingest, IngestSummary, KeyRange, KvBatch, Result, StallCallback, Timestamp};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -185,7 +185,7 @@ impl TikvIngest {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Ingest for TikvIngest {
     fn on_stall(&mut self, stall_callback: StallCallback) {
         self.stall_callback = Some(stall_callback);

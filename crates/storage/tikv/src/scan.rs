@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_base::background;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_proto::kvrpcpb::{self, KvPair, LockInfo, ScanRequest};
 use ilmenite_proto::pairs::Pairs;
 use ilmenite_store::{Error, KeyRange, KvBatch, Result, Scan, ScanOptions, Timestamp};
@@ -125,7 +125,7 @@ impl TikvScan {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Scan for TikvScan {
     async fn next_batch(&mut self, batch: &mut KvBatch) -> Result<bool> {
         batch.clear();

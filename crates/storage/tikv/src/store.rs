@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_store::{
     ChangeFeed, ChangeFeedRequest, CommitRequest, Coprocessor, CoprocessorRequest, CoprocessorStream,
     FallibleIter, GcHold, Ingest, KeyRange, LockKind, LockRequest, LockedKeys, RangeLockRequest, Region,
@@ -114,7 +114,7 @@ impl Drop for TikvStore {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl SpillSupport for TikvStore {
     async fn spill_locks(&self, start_ts: Timestamp, dir: &Arc<SpillDir>) -> Result<()> {
         self.engine.spill_locks(start_ts, dir).await
@@ -136,7 +136,7 @@ impl Coprocessor for TikvStore {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Store for TikvStore {
     async fn timestamp(&self) -> Result<Timestamp> {
         self.cluster().check_open()?;

@@ -1,7 +1,7 @@
 //! An ingest into the simulated store, which can be interrupted halfway.
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_store::{Error, Ingest, IngestSummary, KeyRange, KvBatch, Result, Timestamp};
 
 use super::{Op, SimStore, unavailable};
@@ -15,7 +15,7 @@ pub(super) struct SimIngest {
     pub bytes: u64,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Ingest for SimIngest {
     async fn write(&mut self, batch: &KvBatch) -> Result<()> {
         for (key, value) in batch.iter() {

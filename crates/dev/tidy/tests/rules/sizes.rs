@@ -37,7 +37,7 @@ const LONG_FILES: &[(&str, usize, &str)] = &[
         "a list of independent cases",
     ),
     (
-        "crates/storage/tikv-server/tests/integration/bank.rs",
+        "crates/storage/tikv-server/tests/system/bank.rs",
         681,
         "one program: a bank workload and its consistency checks",
     ),

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use async_trait::async_trait;
 use ilmenite_base::memory::MemoryReservation;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::{Error, Result, Warnings};
 use ilmenite_parser::{Call, ParsedStatement, sql};
 use ilmenite_types::{Datum, FieldType, TypeCode};
@@ -65,7 +65,7 @@ impl RowBuffer {
 /// The expressions and statements that the interpreter passes are parts of the [`Program`](crate::Program),
 /// so a host can cache their plans by address. A host adds the warnings that they raise to the diagnostics
 /// area, which the interpreter clears.
-#[async_trait]
+#[boxed_async]
 pub trait Host: Send {
     /// Fails if the statement that runs the program has been stopped, and yields to other tasks if its time
     /// slice is over.

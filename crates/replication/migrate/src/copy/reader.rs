@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use async_trait::async_trait;
 use ilmenite_base::ErrorClass;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::{Error, Result};
 use ilmenite_import::{RecordSink, RecordSource};
 use ilmenite_types::Datum;
@@ -160,7 +160,7 @@ impl TableReader {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl RecordSource for TableReader {
     async fn read(&self, part: usize, sink: &mut dyn RecordSink) -> Result<()> {
         let Some(snapshot) = &self.snapshot else {

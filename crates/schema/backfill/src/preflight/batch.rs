@@ -1,6 +1,6 @@
 //! Defines the batch of rows that the stages of a scan work on.
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::TableId;
 use ilmenite_codec::key::decode_table_id;
 use ilmenite_store::KvBatch;
@@ -9,7 +9,7 @@ use ilmenite_task::TaskError;
 use super::findings::Phase;
 use crate::validate::{StoredRowBatch, Violation};
 
-#[async_trait]
+#[boxed_async]
 pub(super) trait RowStage: Send {
     async fn apply(&mut self, batch: &mut StagedBatch) -> Result<(), TaskError>;
 }

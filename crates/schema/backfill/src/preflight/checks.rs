@@ -1,8 +1,8 @@
 //! Implements the stages that check each row independently of the table's other rows.
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_alter::{DdlError, Result};
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::{ForeignKeyTarget, KeyPath, TableInfo};
 use ilmenite_codec::{HandleRef, index_range};
 use ilmenite_error::Error;
@@ -23,7 +23,7 @@ impl ValuesStage {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl RowStage for ValuesStage {
     async fn apply(&mut self, batch: &mut StagedBatch) -> Result<(), TaskError> {
         for check in &mut self.0 {
@@ -76,7 +76,7 @@ impl PlacementStage {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl RowStage for PlacementStage {
     async fn apply(&mut self, batch: &mut StagedBatch) -> Result<(), TaskError> {
         for at in 0..batch.rows.len() {
@@ -137,7 +137,7 @@ impl<'a> ParentLookupStage<'a> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl RowStage for ParentLookupStage<'_> {
     async fn apply(&mut self, batch: &mut StagedBatch) -> Result<(), TaskError> {
         let rows = batch.rows.with_handles()?;

@@ -3,9 +3,9 @@
 //! An entry's key is the number of its rule (2 bytes), followed by an index key. Its value is empty for a
 //! parent row. Otherwise it has the length of the row's stored key (4 bytes), that key, and the index value.
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_alter::{DdlError, Result};
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::{ColumnId, IndexId, IndexInfo, TableInfo};
 use ilmenite_codec::key::decode_record_handle;
 use ilmenite_codec::{IndexDecoder, IndexEncoder, IndexLayout};
@@ -203,7 +203,7 @@ impl KeyStage {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl RowStage for KeyStage {
     async fn apply(&mut self, batch: &mut StagedBatch) -> Result<(), TaskError> {
         let mut entries = std::mem::take(&mut batch.sort_entries);

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use async_trait::async_trait;
 use ilmenite_alter::Result;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::{TableId, TableInfo};
 use ilmenite_store::StoreRef;
 use ilmenite_task::TaskError;
@@ -64,7 +64,7 @@ impl Stage {
 
 struct KeepStage<'a>(&'a BTreeSet<TableId>);
 
-#[async_trait]
+#[boxed_async]
 impl RowStage for KeepStage<'_> {
     async fn apply(&mut self, batch: &mut StagedBatch) -> Result<(), TaskError> {
         batch.replace_rows(|batch, at, out| {

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use futures::TryStreamExt;
 use ilmenite_alter::Result;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::TableId;
 use ilmenite_codec::record_range;
 use ilmenite_sort::{RunSet, RunSurvey};
@@ -114,7 +114,7 @@ impl PreflightKind {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl TaskKind for PreflightKind {
     fn name(&self) -> &'static str {
         KIND

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_alter::{DdlError, Result};
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::{TableId, TableInfo};
 use ilmenite_codec::row::RowWriter;
 use ilmenite_codec::{HandleRef, RowDecoder, encode_record_key};
@@ -177,7 +177,7 @@ impl TransformStage {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl RowStage for TransformStage {
     async fn apply(&mut self, batch: &mut StagedBatch) -> Result<(), TaskError> {
         batch.replace_rows(|batch, at, out| {

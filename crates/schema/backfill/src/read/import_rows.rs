@@ -1,9 +1,9 @@
 //! Reads the rows of an import from their source: the existing table, the import files, or the runs saved by
 //! the read-keys step.
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_alter::{DdlError, ImportInto};
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_codec::key::record_range;
 use ilmenite_store::{KeyRange, KvBatch};
 use ilmenite_task::{Progress, TaskError};
@@ -149,7 +149,7 @@ struct ImportRowSorter<'p, 'a> {
     failure: Option<TaskError>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl ImportRowSink for ImportRowSorter<'_, '_> {
     async fn take(&mut self, rows: &mut KvBatch, share: f64) -> ilmenite_alter::Result<()> {
         let sorted = async {

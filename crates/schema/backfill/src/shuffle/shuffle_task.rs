@@ -2,8 +2,8 @@
 //! steps read-index, merge-sort (always empty) and write&ingest. The same three steps then run again to
 //! rebuild, through sorted runs, any key ranges whose entries were lost from memory.
 
-use async_trait::async_trait;
 use ilmenite_alter::DdlError;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_codec::key::INDEX_PREFIX_LEN;
 use ilmenite_sort::sort_shuffle_batches;
 use ilmenite_task::{
@@ -44,7 +44,7 @@ struct RangeMeta {
     entries: u64,
 }
 
-#[async_trait]
+#[boxed_async]
 impl TaskKind for ShuffleKind {
     fn name(&self) -> &'static str {
         SHUFFLING_KIND

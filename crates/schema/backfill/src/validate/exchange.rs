@@ -1,7 +1,7 @@
 //! Validates that the incoming rows of EXCHANGE PARTITION belong in the partition.
 
-use async_trait::async_trait;
 use ilmenite_alter::{DdlError, Result};
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::{TableId, TableInfo};
 use ilmenite_error::Error;
 use ilmenite_table::StoredRowPartitioner;
@@ -33,7 +33,7 @@ impl ExchangeCheck {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl RowCheck for ExchangeCheck {
     async fn check(
         &mut self,

@@ -3,8 +3,8 @@
 //! Both tables have enforced the foreign key since before the snapshot, so a parent row that is referenced at
 //! the snapshot cannot disappear afterwards.
 
-use async_trait::async_trait;
 use ilmenite_alter::DdlError;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_store::{StoreRef, Timestamp};
 use ilmenite_table::OrphanRowFinder;
 use ilmenite_task::TaskError;
@@ -37,7 +37,7 @@ impl ForeignKeysCheck {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl RowCheck for ForeignKeysCheck {
     async fn check(
         &mut self,

@@ -1,7 +1,7 @@
 //! Checks that every row has a valid value for the virtual columns and expressions of new indexes.
 
-use async_trait::async_trait;
 use ilmenite_alter::Result;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::TableInfo;
 use ilmenite_table::RowExtender;
 use ilmenite_task::TaskError;
@@ -21,7 +21,7 @@ impl IndexPartsCheck {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl RowCheck for IndexPartsCheck {
     async fn check(
         &mut self,

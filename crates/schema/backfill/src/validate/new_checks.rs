@@ -1,13 +1,13 @@
 //! Validates existing rows against CHECK constraints that are new or newly enforced.
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::Error;
 use ilmenite_table::CheckConstraintValidator;
 use ilmenite_task::TaskError;
 
 use super::{RowCheck, StoredRowBatch, Violation};
 
-#[async_trait]
+#[boxed_async]
 impl RowCheck for CheckConstraintValidator {
     async fn check(
         &mut self,

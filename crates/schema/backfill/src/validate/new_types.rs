@@ -1,7 +1,7 @@
 //! Validates that the values in existing rows fit the new types of modified columns.
 
-use async_trait::async_trait;
 use ilmenite_alter::DdlError;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_table::TypeChangeValidator;
 use ilmenite_task::TaskError;
 use ilmenite_types::Datum;
@@ -22,7 +22,7 @@ impl NewTypesCheck {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl RowCheck for NewTypesCheck {
     async fn check(
         &mut self,

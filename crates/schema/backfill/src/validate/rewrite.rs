@@ -5,8 +5,8 @@
 //! nothing. Garbage collection is held at the snapshot, so a row that was deleted since cannot reappear. The
 //! `finish` task then verifies the new values at a fresh snapshot.
 
-use async_trait::async_trait;
 use ilmenite_alter::Result;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_store::KvBatch;
 use ilmenite_table::RowExtender;
 use ilmenite_task::TaskError;
@@ -53,7 +53,7 @@ impl RowRewriter {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl RowCheck for RowRewriter {
     async fn check(
         &mut self,

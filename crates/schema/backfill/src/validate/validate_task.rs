@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_store::KvBatch;
 use ilmenite_task::{
     Cleanup, GatherInput, Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskKind,
@@ -33,7 +33,7 @@ struct ValidateCheckpoint {
     progress: Progress,
 }
 
-#[async_trait]
+#[boxed_async]
 impl TaskKind for ValidateKind {
     fn name(&self) -> &'static str {
         VALIDATE_KIND

@@ -33,7 +33,7 @@ struct InProcessTransport {
     nodes: Mutex<Vec<Arc<Catalog>>>,
 }
 
-#[async_trait::async_trait]
+#[ilmenite_boxed_async::boxed_async]
 impl WakeTransport for InProcessTransport {
     async fn wake(&self, status_address: &str, topics: u8) -> std::result::Result<(), String> {
         let nodes = self.nodes.lock().clone();

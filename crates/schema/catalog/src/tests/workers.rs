@@ -1,7 +1,7 @@
 //! Tests how a worker differs from a SQL node.
 
-use async_trait::async_trait;
 use futures::FutureExt;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_store::Check;
 use ilmenite_store::format::Format;
 use parking_lot::Mutex;
@@ -93,7 +93,7 @@ async fn a_worker_finishes_starting_and_loads_the_schema_before_a_subtask() {
 #[derive(Default)]
 struct RecordedWakeups(Mutex<Vec<(String, u8)>>);
 
-#[async_trait]
+#[boxed_async]
 impl WakeTransport for RecordedWakeups {
     async fn wake(&self, status_address: &str, topics: u8) -> Result<(), String> {
         self.0.lock().push((status_address.to_owned(), topics));

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_storage_testing::memory_store::{LockRefusal, MemoryStoreModel};
 use ilmenite_store::*;
 use parking_lot::Mutex;
@@ -29,7 +29,7 @@ struct BufferedMemoryScan {
     pairs: std::vec::IntoIter<(Bytes, Bytes)>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Scan for BufferedMemoryScan {
     async fn next_batch(&mut self, batch: &mut KvBatch) -> Result<bool> {
         batch.clear();
@@ -49,7 +49,7 @@ struct MemoryIngest {
 /// A shared reference to the store. An ingest needs one because it outlives the call that opened it.
 type StoreHandle = Arc<MemoryStore>;
 
-#[async_trait]
+#[boxed_async]
 impl Ingest for MemoryIngest {
     async fn write(&mut self, batch: &KvBatch) -> Result<()> {
         let pairs = batch.iter();
@@ -74,7 +74,7 @@ impl Ingest for MemoryIngest {
 /// The trait is implemented for a shared handle, so that ingests can keep the store.
 pub(super) struct SharedMemoryStore(pub StoreHandle);
 
-#[async_trait]
+#[boxed_async]
 impl Store for SharedMemoryStore {
     async fn timestamp(&self) -> Result<Timestamp> {
         Ok(Timestamp(self.0.state.lock().now))

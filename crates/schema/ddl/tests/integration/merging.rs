@@ -4,11 +4,11 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use ilmenite_alter::{AlterAction, IndexSpec, JobSettings, Result, VerifyLevel};
 use ilmenite_backfill::BackfillTuning;
 use ilmenite_backfill::meta::{MergeMeta, MergeOutput, ReadOutput, parse};
 use ilmenite_base::ErrorClass;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::{PartitionDefinition, PartitionInfo, PartitionKind};
 use ilmenite_ddl::{Ddl, Job};
 use ilmenite_objstore::ObjectStorage;
@@ -43,7 +43,7 @@ struct ObservedKind {
     successes: Arc<Mutex<Vec<Success>>>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl TaskKind for ObservedKind {
     fn name(&self) -> &'static str {
         self.inner.name()

@@ -5,10 +5,10 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use futures::FutureExt;
 use ilmenite_base::background::BackgroundRuntime;
 use ilmenite_base::{ErrorClass, RetryPolicy};
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_store::Durability;
 use ilmenite_store::rows::ConditionalWrite;
 use serde_json::Value;
@@ -191,7 +191,7 @@ struct CheckpointWriter {
     running: Arc<RunningAttempt>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl ReportSink for CheckpointWriter {
     async fn checkpoint(&self, checkpoint: Value) -> Result<(), TaskError> {
         let id = self.running.id;

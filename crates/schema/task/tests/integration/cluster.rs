@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use ilmenite_base::ErrorClass;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::{Catalog, CatalogConfig, OwnerTerm, WakeTransport};
 use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
 use ilmenite_store::rows::pairs_at;
@@ -79,7 +79,7 @@ fn plan_counts(input: &PlanInput<'_>) -> Plan {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl TaskKind for ScriptedKind {
     fn name(&self) -> &'static str {
         "scripted"
@@ -118,7 +118,7 @@ pub(crate) fn cancelled() -> TaskError {
 #[derive(Default)]
 struct LocalTransport(Mutex<BTreeMap<String, Weak<Catalog>>>);
 
-#[async_trait]
+#[boxed_async]
 impl WakeTransport for LocalTransport {
     async fn wake(&self, status_address: &str, topics: u8) -> Result<(), String> {
         let catalog = self.0.lock().get(status_address).and_then(Weak::upgrade);

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_store::{
     ChangeFeed, ChangeFeedRequest, CommitRequest, GcHold, Ingest, KeyRange, KvBatch, LockRequest, LockedKeys,
     Region, Result, Scan, ScanOptions, Store, StoreRef, Timestamp,
@@ -55,7 +55,7 @@ struct CountingScan {
     sequences: Option<(u64, u64)>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Scan for CountingScan {
     async fn next_batch(&mut self, batch: &mut KvBatch) -> Result<bool> {
         let has_rows = self.scan.next_batch(batch).await?;
@@ -69,7 +69,7 @@ impl Scan for CountingScan {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Store for CountingStore {
     async fn get(&self, key: &[u8], ts: Timestamp) -> Result<Option<Bytes>> {
         self.count_reads([key].into_iter());

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use async_trait::async_trait;
 use ilmenite_base::ErrorClass;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::{Catalog, CatalogConfig, OwnerTerm};
 use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
@@ -47,7 +47,7 @@ impl TestTaskKind {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl TaskKind for TestTaskKind {
     fn name(&self) -> &'static str {
         "toy"

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::{Catalog, CatalogConfig};
 use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
 use ilmenite_store::{CommitOptions, StoreRef, Transaction, TxnMode};
@@ -20,7 +20,7 @@ struct GatedKind {
     gate: CancellationToken,
 }
 
-#[async_trait]
+#[boxed_async]
 impl TaskKind for GatedKind {
     fn name(&self) -> &'static str {
         self.name

@@ -81,7 +81,7 @@ struct ChecksumSink {
     sum: u32,
 }
 
-#[async_trait::async_trait]
+#[ilmenite_boxed_async::boxed_async]
 impl ResultSink for ChecksumSink {
     async fn columns(&mut self, columns: &Arc<[ResultColumn]>) -> Result<()> {
         self.columns = columns.clone();

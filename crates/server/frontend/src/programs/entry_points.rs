@@ -1,8 +1,8 @@
 //! Runs the programs that CALL does not start: triggers, functions and events, and a client's own SIGNAL,
 //! RESIGNAL and GET DIAGNOSTICS.
 
-use async_trait::async_trait;
 use futures::future::BoxFuture;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::{DatabaseProgram, Definer, EventInfo};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{StatementOutcome, StopReason};
@@ -26,7 +26,7 @@ use crate::session::Session;
 /// Runs triggers and functions for the statements that fire or call them.
 pub(crate) struct ProgramRunner;
 
-#[async_trait]
+#[boxed_async]
 impl StoredPrograms for ProgramRunner {
     async fn run_trigger(&self, ctx: &mut SessionContext, firing: TriggerFiring<'_>) -> Result<()> {
         if ctx.program_state.call_stack.contains(&firing.trigger.id) {

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use ilmenite_base::memory::LARGE_VALUE_BYTES;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::{Error, Result, Warnings, code};
 use ilmenite_executor::{OkInfo, ResultSink, StatementContext, StatementOutcome};
 use ilmenite_expr::{UserVariable, convert_for_column, value};
@@ -305,7 +305,7 @@ fn address<T>(node: &T) -> usize {
     std::ptr::from_ref(node).addr()
 }
 
-#[async_trait]
+#[boxed_async]
 impl Host for ProgramHost<'_> {
     async fn checkpoint(&mut self) -> Result<()> {
         self.outer.turn().await

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_alter::JobSettings;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ResultSink, Row};
 use ilmenite_migrate::{LocalRows, LocalSession, SessionFactory};
@@ -27,7 +27,7 @@ struct InternalSession(Option<Session>);
 
 const OPEN: &str = "an internal session is open until it is dropped";
 
-#[async_trait]
+#[boxed_async]
 impl LocalSession for InternalSession {
     async fn query(&mut self, sql: &str) -> Result<LocalRows> {
         let mut rows = CollectedRows::default();
@@ -59,7 +59,7 @@ impl Drop for InternalSession {
 #[derive(Default)]
 struct CollectedRows(LocalRows);
 
-#[async_trait]
+#[boxed_async]
 impl ResultSink for CollectedRows {
     async fn columns(&mut self, columns: &Arc<[ResultColumn]>) -> Result<()> {
         self.0.columns = columns.clone();

@@ -8,9 +8,9 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures::FutureExt;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::{TableId, TableRef};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ReadView, ResultSink, Row, StatementOutcome, SubqueryRows, send};
@@ -409,7 +409,7 @@ struct CopySink {
     last_id: Option<u64>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl ResultSink for CopySink {
     async fn columns(&mut self, columns: &Arc<[ResultColumn]>) -> Result<()> {
         self.staged.columns(columns).await

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_store::{
     ChangeFeed, ChangeFeedRequest, CommitRequest, GcHold, Ingest, KeyRange, KvBatch, LockRequest, LockedKeys,
     RangeLockRequest, Region, Result, Scan, ScanOptions, Store, StoreRef, Timestamp,
@@ -87,7 +87,7 @@ pub(super) struct GatedSharedStore {
 
 struct GatedTableScan(Box<dyn Scan>, watch::Receiver<ScanGate>);
 
-#[async_trait]
+#[boxed_async]
 impl Scan for GatedTableScan {
     async fn next_batch(&mut self, batch: &mut KvBatch) -> Result<bool> {
         self.1.wait_for(|gate| !gate.is_shut).await.unwrap();
@@ -95,7 +95,7 @@ impl Scan for GatedTableScan {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Store for GatedSharedStore {
     fn scan(&self, range: KeyRange, ts: Timestamp, options: ScanOptions) -> Result<Box<dyn Scan>> {
         let is_of_rows = options.bypass_cache && range.start.starts_with(b"t");

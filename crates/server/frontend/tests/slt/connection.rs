@@ -5,6 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_auth::Login;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ResultSink, Row};
 use ilmenite_frontend::{ConnectionInfo, Session};
@@ -88,7 +89,7 @@ fn format_value(datum: &Datum, column: &ResultColumn) -> String {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl ResultSink for TextSink {
     async fn columns(&mut self, columns: &Arc<[ResultColumn]>) -> Result<()> {
         self.columns = Some(columns.clone());

@@ -11,6 +11,7 @@ mod connection;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Instant;
 
 use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
@@ -23,17 +24,20 @@ use sqllogictest::harness::{self, Arguments, Failed, Trial};
 use crate::connection::Connection;
 
 fn main() -> ExitCode {
-    let mut arguments = Arguments::from_args();
+    // This harness lacks the standard one's `--report-time`, so each script prints its own time.
+    let (timing, others): (Vec<_>, Vec<_>) = std::env::args().partition(|arg| arg == "--report-time");
+    let reports_time = !timing.is_empty();
+    let mut arguments = Arguments::from_iter(others);
     // Unlike the standard harness, this one does not read the variable itself.
     let configured_threads = || std::env::var("RUST_TEST_THREADS").ok()?.parse().ok();
     arguments.test_threads = arguments.test_threads.or_else(configured_threads);
 
     let mut trials = Vec::new();
     for script in scripts() {
-        trials.push(trial("default", script.clone(), 10_000));
+        trials.push(trial("default", script.clone(), 10_000, reports_time));
         // The fast tier does not repeat the scripts that spend their time in DDL jobs.
         if by_tier(!is_about_schema_changes(&script), true) {
-            trials.push(trial("vectorized", script, 0));
+            trials.push(trial("vectorized", script, 0, reports_time));
         }
     }
     harness::run(&arguments, trials).exit_code()
@@ -56,15 +60,20 @@ fn is_about_schema_changes(script: &Path) -> bool {
     text.to_lowercase().matches("alter table").count() >= 10
 }
 
-fn trial(group: &str, script: PathBuf, vectorized_min_rows: u64) -> Trial {
+fn trial(group: &str, script: PathBuf, vectorized_min_rows: u64, reports_time: bool) -> Trial {
     let name = format!("{group}::{}", script.file_stem().unwrap().to_string_lossy());
-    Trial::test(name, move || {
+    Trial::test(name.clone(), move || {
+        let began = Instant::now();
         let directory = data_directory();
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
             .enable_all()
             .build()?;
-        runtime.block_on(run_script(&script, directory.path(), vectorized_min_rows))
+        let result = runtime.block_on(run_script(&script, directory.path(), vectorized_min_rows));
+        if reports_time {
+            println!("script {name} ... ended <{:.3}s>", began.elapsed().as_secs_f64());
+        }
+        result
     })
 }
 

@@ -2,8 +2,8 @@
 //! (the Halloween problem).
 
 use ahash::AHashSet;
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::Result;
 use ilmenite_plan::{Node, NodeKind, SubqueryPlan, TargetTable};
 
@@ -114,7 +114,7 @@ struct BufferedRows<'a> {
     queue: RowQueue<'a>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for BufferedRows<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         if let Some(mut input) = self.input.take() {

@@ -2,7 +2,7 @@
 //! keys, and the left rows probe it.
 
 use ahash::AHashMap;
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Comparer, EvalContext, Expr, append_group_key};
 use ilmenite_plan::{EvalRequirements, Join};
@@ -232,7 +232,7 @@ impl<'p> HashJoin<'p> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for HashJoin<'_> {
     fn want(&mut self, _: usize) {
         if self.join.returns_rows_early {

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::{Error, Result};
 use ilmenite_plan::{Join, Node, NodeKind};
 
@@ -268,7 +268,7 @@ impl<'p> IndexJoin<'p> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for IndexJoin<'_> {
     fn want(&mut self, rows: usize) {
         self.left.want(1);

@@ -4,7 +4,7 @@
 use std::cmp::Ordering;
 use std::collections::VecDeque;
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::{Error, Result};
 use ilmenite_plan::{Join, Node, SortKey};
 use ilmenite_types::Datum;
@@ -112,7 +112,7 @@ impl<'p> MergeJoin<'p> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for MergeJoin<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         out.clear();

@@ -10,8 +10,8 @@ mod lists;
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::{Error, Result};
 use ilmenite_plan::{EvalRequirements, NearestSearch, TableScan};
 use ilmenite_types::Datum;
@@ -46,7 +46,7 @@ impl<'p> NearestExecutor<'p> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for NearestExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         if let Some(search) = self.search.take()

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::Result;
 use ilmenite_plan::TableScan;
 
@@ -31,7 +31,7 @@ impl<'p> TableExecutor<'p> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for TableExecutor<'_> {
     fn want(&mut self, rows: usize) {
         self.access.wanted = rows;
@@ -74,7 +74,7 @@ impl<'p> BudgetedScan<'p> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for BudgetedScan<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
         let position = match &mut self.position {

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_codec::HandleRef;
 use ilmenite_error::Result;
 use ilmenite_fulltext::Hit;
@@ -134,7 +134,7 @@ impl<'p> SearchExecutor<'p> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Executor for SearchExecutor<'_> {
     fn want(&mut self, rows: usize) {
         self.access.wanted = rows;

@@ -7,8 +7,8 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::task::Poll;
 
-use async_trait::async_trait;
 use futures::FutureExt;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::TableId;
 use ilmenite_error::{Error, Result, Warnings};
 use ilmenite_executor::{
@@ -214,7 +214,7 @@ async fn without_panic<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     })
 }
 
-#[async_trait]
+#[boxed_async]
 impl ProgramHost for ProgramCalls {
     fn transaction(&self) -> &SharedTransaction {
         &self.transaction
@@ -234,7 +234,7 @@ impl StoredFunctions for ProgramCalls {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl VirtualRows for ProgramCalls {
     async fn rows(&self, table: &Arc<dyn VirtualTable>, filter: &VirtualFilter) -> Result<Vec<Row>> {
         self.request(|reply| Request::VirtualRows(table.clone(), filter.clone(), reply))

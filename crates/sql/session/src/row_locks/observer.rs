@@ -13,9 +13,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_store::{
     Error, LockObserver, LockRequest, LockedKeys, RangeLockRequest, Result, Store, Timestamp, Transaction,
 };
@@ -108,7 +108,7 @@ impl TransactionObserver {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl LockObserver for TransactionObserver {
     async fn lock(&self, store: &dyn Store, request: LockRequest) -> Result<LockedKeys> {
         // The request is recorded before it is sent, because the store consumes its keys, and because it can

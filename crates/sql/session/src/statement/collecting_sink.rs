@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ResultSink, Row};
 use ilmenite_plan::ResultColumn;
@@ -14,7 +14,7 @@ pub(crate) struct CollectingSink {
     pub rows: Vec<Row>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl ResultSink for CollectingSink {
     async fn columns(&mut self, columns: &Arc<[ResultColumn]>) -> Result<()> {
         self.columns = columns.clone();

@@ -10,7 +10,7 @@ use ilmenite_plan::ResultColumn;
 /// A result sink that discards all rows.
 pub struct DiscardSink;
 
-#[async_trait::async_trait]
+#[ilmenite_boxed_async::boxed_async]
 impl ResultSink for DiscardSink {
     async fn columns(&mut self, _columns: &Arc<[ResultColumn]>) -> Result<()> {
         Ok(())

@@ -4,10 +4,10 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use ilmenite_base::ErrorClass;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ResultSink, Row, StatementOutcome};
 use ilmenite_expr::UserVariable;
@@ -135,7 +135,7 @@ pub fn run_query_into<'a>(
     })
 }
 
-#[async_trait]
+#[boxed_async]
 impl ResultSink for StoredResult<'_> {
     async fn columns(&mut self, columns: &Arc<[ResultColumn]>) -> Result<()> {
         self.buffer.types = columns.iter().map(|column| column.field_type.clone()).collect();

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::vec::IntoIter;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_coprocessor::Evaluator;
 use ilmenite_store::{
     ChangeFeed, ChangeFeedRequest, CommitRequest, Coprocessor, CoprocessorReply, CoprocessorRequest,
@@ -87,7 +87,7 @@ impl Coprocessor for FixedStore {
 
 struct ReplyStream(IntoIter<CoprocessorReply>);
 
-#[async_trait]
+#[boxed_async]
 impl CoprocessorStream for ReplyStream {
     async fn next(&mut self) -> Result<Option<CoprocessorReply>> {
         Ok(self.0.next())
@@ -96,7 +96,7 @@ impl CoprocessorStream for ReplyStream {
 
 struct PairScan(IntoIter<Pair>);
 
-#[async_trait]
+#[boxed_async]
 impl Scan for PairScan {
     async fn next_batch(&mut self, batch: &mut KvBatch) -> Result<bool> {
         batch.clear();
@@ -107,7 +107,7 @@ impl Scan for PairScan {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Store for FixedStore {
     fn scan(&self, range: KeyRange, _: Timestamp, options: ScanOptions) -> Result<Box<dyn Scan>> {
         Ok(Box::new(PairScan(self.read(&range, options.reverse))))

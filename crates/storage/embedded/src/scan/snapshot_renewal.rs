@@ -8,7 +8,7 @@
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use async_trait::async_trait;
+use ilmenite_boxed_async::boxed_async;
 use parking_lot::Mutex;
 
 use super::EmbeddedScan;
@@ -86,7 +86,7 @@ impl RenewedScan {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Scan for RenewedScan {
     async fn next_batch(&mut self, batch: &mut KvBatch) -> Result<bool> {
         if let Some(scan) = &mut self.new {

@@ -11,8 +11,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 
 use super::pending_state::{OpenPendingIngest, ended};
 use super::read_back::EmbeddedReadBack;
@@ -98,7 +98,7 @@ pub(crate) fn check_partition(core: &Core, ts: Timestamp, partition: &[u8]) -> R
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl PendingIngests for Core {
     async fn timestamp(&self) -> Result<Timestamp> {
         self.check_open()?;

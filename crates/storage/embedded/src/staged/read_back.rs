@@ -9,9 +9,9 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use ilmenite_base::background;
+use ilmenite_boxed_async::boxed_async;
 
 use super::View;
 use crate::compaction::IngestPriorityGuard;
@@ -203,7 +203,7 @@ async fn wait_for_locks(core: &Core, range: &KeyRange, ts: Timestamp) -> Result<
     Ok(held)
 }
 
-#[async_trait]
+#[boxed_async]
 impl PendingIngestScan for EmbeddedReadBack {
     async fn next_batch(&mut self, batch: &mut KvBatch, clashes: &mut Vec<IngestConflict>) -> Result<bool> {
         batch.clear();

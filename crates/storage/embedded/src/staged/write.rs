@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 
 use super::rows;
 use super::wait::end_key;
@@ -106,7 +106,7 @@ fn is_behind(keyspace: &VersionedKeyspace) -> bool {
     !keyspace.is_shared() && hidden_api::level0_ssts(&keyspace.inner) >= MAX_SMALL_TABLES
 }
 
-#[async_trait]
+#[boxed_async]
 impl StagedWrites for EmbeddedStage {
     async fn write(&mut self, mutations: Vec<Mutation>) -> Result<Vec<Mutation>> {
         let core = self.core.clone();

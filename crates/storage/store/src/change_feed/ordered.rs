@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 use tokio::time::Instant;
 
 use super::sorter::{ChangeSorter, SortedChange};
@@ -17,7 +17,7 @@ const BATCH_CHANGES: usize = 1024;
 const LONGEST_WAIT: Duration = Duration::from_secs(24 * 3600);
 
 /// The engine's part of a change feed. Cancelling either method must lose nothing.
-#[async_trait]
+#[boxed_async]
 pub trait ChangeSource: Send {
     /// Adds changes to `sorter`, in any order and possibly repeatedly, and returns a timestamp up to which it
     /// has added all commits. No crash may take back a commit up to that timestamp. The call waits for news
@@ -140,7 +140,7 @@ impl<S: ChangeSource> OrderedFeed<S> {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl<S: ChangeSource> ChangeFeed for OrderedFeed<S> {
     async fn next(&mut self, max_wait: Duration) -> Result<FeedEvent> {
         let deadline = Instant::now() + max_wait.min(LONGEST_WAIT);

@@ -27,7 +27,7 @@ struct ScriptedSource {
     polls: VecDeque<(Additions, Timestamp)>,
 }
 
-#[async_trait]
+#[boxed_async]
 impl ChangeSource for ScriptedSource {
     async fn poll(&mut self, sorter: &mut ChangeSorter, _: Instant) -> Result<Timestamp> {
         let (additions, resolved) = self.polls.pop_front().unwrap_or_default();

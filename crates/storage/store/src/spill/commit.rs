@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 
 use super::directory::SpillDir;
 use super::join::{FallibleIter, join_sorted};
@@ -13,7 +13,7 @@ use super::write::Write;
 use crate::{CommitRequest, Error, KeyRange, Mutation, Result, Timestamp};
 
 /// The operations of an engine whose large transactions spill to the node's disk.
-#[async_trait]
+#[boxed_async]
 pub trait SpillSupport: Send + Sync {
     /// Marks the transaction as large, and moves the engine's record of its locks into spill files. The locks
     /// stay in force, and `unlock` with a list of keys skips them. An error or a cancellation loses nothing.

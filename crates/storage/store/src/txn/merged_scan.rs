@@ -1,7 +1,7 @@
 //! Merges a store scan with a transaction's own writes.
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 
 use crate::spill::MergedRuns;
 use crate::{FallibleIter, KvBatch, Result, Scan, ScanOptions};
@@ -66,7 +66,7 @@ impl MergedScan {
     }
 }
 
-#[async_trait]
+#[boxed_async]
 impl Scan for MergedScan {
     async fn next_batch(&mut self, out: &mut KvBatch) -> Result<bool> {
         out.clear();

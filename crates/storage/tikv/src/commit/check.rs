@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_store::{
     Error, KeyRange, RangeRead, Result, Scan, ScanOptions, SnapshotSource, Timestamp, validate_reads,
 };
@@ -31,7 +31,7 @@ struct Validator<'c> {
     view: ReadView,
 }
 
-#[async_trait]
+#[boxed_async]
 impl SnapshotSource for Validator<'_> {
     async fn values(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<Option<Bytes>>> {
         self.cluster.batch_get(keys, ts, self.view.clone()).await
