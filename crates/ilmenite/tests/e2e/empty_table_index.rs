@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use ilmenite_testkit::{assert_time_limit, rounds};
 use mysql_async::Conn;
 
+use crate::support::cluster::Cluster;
 use crate::support::s3::S3;
 use crate::support::{Server, job, rows, run, within};
 
@@ -101,6 +102,50 @@ async fn add_index_on_an_empty_table_finishes_quickly() {
             "no object storage",
             add_and_drop(&mut conn, "add index /* ingest */").await,
         );
+    })
+    .await;
+}
+
+/// Adds an index to an empty table through each of three nodes in turn. Guards against a hang with global
+/// sort when another node is the DDL owner.
+#[tokio::test(flavor = "multi_thread")]
+async fn add_index_on_an_empty_table_is_fast_on_three_nodes() {
+    within(600, "the rounds", async {
+        let cluster = Cluster::start(3, &[], &[]).await;
+        let mut conns: Vec<Conn> = Vec::new();
+        for node in &cluster.nodes {
+            conns.push(node.connect().await);
+        }
+        run(
+            &mut conns[0],
+            "CREATE TABLE t (a INT NOT NULL PRIMARY KEY, b INT, c VARCHAR(20))",
+        )
+        .await;
+        let mut times = Vec::new();
+        let count = rounds(6, 100) as usize;
+        for round in 0..count {
+            let at = round % conns.len();
+            let began = Instant::now();
+            run(&mut conns[at], "ALTER TABLE t ADD INDEX i_b (b, c)").await;
+            times.push(began.elapsed());
+            // Every node can use the new index immediately.
+            for conn in &mut conns {
+                let plan = format!(
+                    "{:?}",
+                    rows(conn, "EXPLAIN SELECT b, c FROM t FORCE INDEX (i_b) WHERE b = 1").await
+                );
+                assert!(plan.contains("index:i_b"), "round {round}: {plan}");
+            }
+            run(&mut conns[(at + 1) % 3], "ALTER TABLE t DROP INDEX i_b").await;
+        }
+        times.sort();
+        let (median, worst) = (times[count / 2], times[count - 1]);
+        println!("3 nodes: {count} × ADD INDEX on an empty table: median {median:?}, worst {worst:?}");
+        let limit = Duration::from_millis(if cfg!(debug_assertions) { 2000 } else { 150 });
+        assert_time_limit(median, limit, "the median build");
+        let jobs = job::jobs(&mut conns[0], 200).await;
+        assert!(jobs.iter().all(|job| job.state == "synced"));
+        assert!(cluster.objects().is_empty());
     })
     .await;
 }

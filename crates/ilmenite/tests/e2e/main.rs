@@ -1,7 +1,7 @@
 //! End-to-end tests, which run the `ilmenite` binary as a separate process.
 //!
 //! Each module tests one area, and `support` holds the shared fixtures. To run one area, filter by its name:
-//! `cargo test --workspace --test e2e kill::`.
+//! `cargo test --workspace --test e2e backup::`. Slow tests belong in the `system` target.
 //!
 //! The tests overlap, so any test may run several times slower than it does alone. A time limit that only
 //! guards against a hang must be generous. Any other limit uses `assert_time_limit`, which only the long tier
@@ -9,10 +9,8 @@
 
 mod administration;
 mod backup;
-mod change_kinds;
 mod check;
 mod clients;
-mod cluster;
 mod console;
 mod corruption;
 mod data_preservation;
@@ -20,31 +18,25 @@ mod empty_table_index;
 mod events;
 mod explain_file;
 mod import;
-mod interrupt;
 mod invalid_input;
 mod jobs;
-mod kill;
 mod lock_diagnostics;
 mod logins;
 mod manual;
 #[cfg(target_os = "linux")]
 mod memory;
-mod migration;
 mod monitoring;
 mod object_stores;
-mod online;
-mod oracle;
-mod outages;
 mod partitioning;
-mod point_in_time;
 mod procedures;
 mod process;
 mod programs;
-mod replication;
 mod service;
 mod shipping;
 mod slow_log;
+mod smoke;
 mod store_process;
+#[path = "../support/mod.rs"]
 mod support;
 mod survival;
 mod take_over;

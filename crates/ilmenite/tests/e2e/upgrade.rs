@@ -18,7 +18,7 @@ use std::path::Path;
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, OptsBuilder};
 
-use crate::support::{Server, admin_check, job, rows, run, value};
+use crate::support::{Server, admin_check, job, number, rows, run};
 
 /// An archived data directory in format 1, the first data format. Despite the file's name, it predates
 /// release 0.1.0. See `input/README.md`.
@@ -43,10 +43,6 @@ fn unpack(archive: &str, into: &Path) {
 async fn texts(conn: &mut Conn, sql: &str) -> Vec<String> {
     let rows = rows(conn, sql).await;
     rows.into_iter().map(|row| row.join("|")).collect()
-}
-
-async fn number(conn: &mut Conn, sql: &str) -> i64 {
-    value(conn, sql).await.parse().expect("a number")
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,10 +10,9 @@ use mysql_async::{Conn, Opts};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::{connect_as, refused};
 use crate::support::cluster::Cluster;
 use crate::support::raw_client::RawMysqlClient;
-use crate::support::{Server, error, files_below, rows, run, value, within};
+use crate::support::{Server, connect_as, error, files_below, refused, rows, run, value, within};
 
 /// Checks that connection ids are unique across the cluster, so that KILL from any node reaches the right
 /// session. KILL QUERY must not affect the connection's later statements.

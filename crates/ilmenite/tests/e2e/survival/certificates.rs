@@ -9,9 +9,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::protocol::tls::{client, client_showing};
 use super::protocol::{CAPABILITIES, CLIENT_SSL, greeted, hello, packet, read_packet};
-use super::{connect_as, refused};
 use crate::support::cluster::StoreProcess;
-use crate::support::{Server, binary, error, output, run, value};
+use crate::support::{Server, binary, connect_as, error, output, refused, run, value};
 
 struct Authority {
     issuer: Issuer<'static, KeyPair>,

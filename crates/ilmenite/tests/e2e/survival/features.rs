@@ -8,9 +8,8 @@ use futures::StreamExt;
 use ilmenite_testkit::assert_time_limit;
 use mysql_async::{Conn, Error, Params, prelude::Queryable};
 
-use super::{connect_as, number, refused};
 use crate::support::raw_client::RawMysqlClient;
-use crate::support::{Server, rows, run, value, within};
+use crate::support::{Server, connect_as, number, refused, rows, run, value, within};
 
 /// Observable effects of some supported features: the feature's kind and name, a query to run after its
 /// example, and the expected result.

@@ -2,8 +2,7 @@
 
 use mysql_async::prelude::Queryable;
 
-use super::{connect_as, number, refused};
-use crate::support::{Server, run};
+use crate::support::{Server, connect_as, number, refused, run};
 
 /// Guards against FOR SHARE taking no lock, and against NOWAIT and SKIP LOCKED acting as plain reads in
 /// autocommit mode.

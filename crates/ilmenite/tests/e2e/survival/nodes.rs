@@ -5,9 +5,8 @@ use std::time::Duration;
 use ilmenite_testkit::rounds;
 use mysql_async::prelude::Queryable;
 
-use super::refused;
 use crate::support::cluster::{Cluster, lease_arg};
-use crate::support::{rows, run, value, wait_until};
+use crate::support::{refused, rows, run, value, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_named_lock_has_one_holder_among_all_nodes() {
@@ -43,7 +42,7 @@ async fn account_and_variable_changes_apply_on_all_nodes_immediately() {
     for round in 1..=rounds(2, 15) {
         run(&mut a, "CREATE USER u").await;
         run(&mut b, "GRANT SELECT ON test.t TO u").await;
-        let mut u = super::connect_as(&cluster.nodes[1], "u").await;
+        let mut u = crate::support::connect_as(&cluster.nodes[1], "u").await;
         run(&mut a, "REVOKE SELECT ON test.t FROM u").await;
         assert_eq!(refused(&mut u, "SELECT * FROM test.t").await, 1142);
         run(&mut b, "DROP USER IF EXISTS u").await;

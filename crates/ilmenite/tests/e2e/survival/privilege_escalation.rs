@@ -3,8 +3,7 @@
 
 use mysql_async::prelude::Queryable;
 
-use super::{connect_as, refused};
-use crate::support::{Server, rows, run, wait_until};
+use crate::support::{Server, connect_as, refused, rows, run, wait_until};
 
 const SCHEMA: [&str; 9] = [
     "CREATE DATABASE mine",

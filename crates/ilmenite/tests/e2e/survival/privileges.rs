@@ -2,9 +2,8 @@
 
 use mysql_async::prelude::Queryable;
 
-use super::{connect_as, number, refused};
 use crate::support::cluster::StoreProcess;
-use crate::support::{Server, rows, run, wait_until};
+use crate::support::{Server, connect_as, number, refused, rows, run, wait_until};
 
 /// Guards against REVOKE, DROP USER and ACCOUNT LOCK having no effect on open connections.
 #[tokio::test(flavor = "multi_thread")]

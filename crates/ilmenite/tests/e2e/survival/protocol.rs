@@ -8,9 +8,8 @@ use ilmenite_testkit::assert_time_limit;
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 
-use super::{connect_as, number};
 use crate::support::raw_client::RawMysqlClient;
-use crate::support::{Server, rows, run, wait_until, within};
+use crate::support::{Server, connect_as, number, rows, run, wait_until, within};
 
 pub(crate) mod tls {
     use std::sync::Arc;

@@ -2,10 +2,9 @@
 
 use mysql_async::prelude::Queryable;
 
-use super::{connect_as, refused};
 use crate::support::cluster::StoreProcess;
 use crate::support::raw_client::RawMysqlClient;
-use crate::support::{Server, code, rows, run, value, wait_until};
+use crate::support::{Server, code, connect_as, refused, rows, run, value, wait_until};
 
 async fn all(conn: &mut mysql_async::Conn, statements: &[&str]) {
     for statement in statements {

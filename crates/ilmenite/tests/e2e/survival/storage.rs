@@ -11,11 +11,10 @@ use rand::distr::Alphanumeric;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::{number, refused};
 use crate::support::cluster::{Cluster, lease, lease_arg};
 use crate::support::load::{TABLE, create};
 use crate::support::s3::S3;
-use crate::support::{Server, admin_check, code, files_below, job, output, run, within};
+use crate::support::{Server, admin_check, code, files_below, job, number, output, refused, run, within};
 
 /// Guards against one flipped bit in a read from object storage failing an index build.
 #[tokio::test(flavor = "multi_thread")]

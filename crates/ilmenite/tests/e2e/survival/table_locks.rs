@@ -8,9 +8,8 @@ use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use tokio::task::JoinHandle;
 
-use super::{number, refused};
 use crate::support::cluster::Cluster;
-use crate::support::{Server, rows, run, value, wait_until, within};
+use crate::support::{Server, number, refused, rows, run, value, wait_until, within};
 
 /// Runs a statement in a background task, which returns the connection and the result.
 fn beside(mut conn: Conn, text: &str) -> JoinHandle<(Conn, Result<(), mysql_async::Error>)> {
@@ -335,7 +334,7 @@ async fn a_temporary_table_can_be_locked_and_flush_commits() {
     ] {
         run(&mut conn, text).await;
     }
-    assert_eq!(super::number(&mut conn, "SELECT COUNT(*) FROM t").await, 1);
+    assert_eq!(number(&mut conn, "SELECT COUNT(*) FROM t").await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,8 +3,8 @@
 //! list their sorted runs in their own rows. The jobs continue as soon as the server is writable.
 
 use super::released::{contents, start};
-use super::{number, texts, unpack};
-use crate::support::{Server, admin_check, code, job, run};
+use super::{texts, unpack};
+use crate::support::{Server, admin_check, code, job, number, run};
 
 const ARCHIVE: &str = "paused-builds.tar.zst";
 /// The tables with a paused build of the index `added`. All have the same rows as the table `original`.

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, OptsBuilder};
 
-use super::{number, texts, unpack};
-use crate::support::{Server, admin_check, binary, code, job, output, rows, run, value};
+use super::{texts, unpack};
+use crate::support::{Server, admin_check, binary, code, job, number, output, rows, run, value};
 
 const OF_522E1820: &str = "released-522e1820.tar.zst";
 pub(super) const OF_4ED2B29B: &str = "released-4ed2b29b.tar.zst";

@@ -11,9 +11,9 @@ use super::paused_builds::assert_not_restarted;
 use super::released::{
     OF_4ED2B29B, OF_9D3EFB69, assert_recorded_results, fixture, resume, start, test_each_release,
 };
-use super::{number, texts, unpack};
-use crate::replication::support::{assert_same_rows, catch_up, follow};
-use crate::support::{Server, admin_check, binary, code, job, output, rows, run, wait_until};
+use super::{texts, unpack};
+use crate::support::replication::{assert_same_rows, catch_up, follow};
+use crate::support::{Server, admin_check, binary, code, job, number, output, rows, run, wait_until};
 
 /// The tables of the database `library` that both the main data directory and the migration's source have.
 const TABLES: [&str; 4] = ["books", "branches", "audit", "ticks"];
@@ -98,10 +98,13 @@ async fn set_source_port(target: &Server, port: u16) {
     let store: StoreRef = Arc::new(EmbeddedStore::open(target.data_dir(), options).expect("the store opens"));
     let changed = run_txn(&store, CommitOptions::default(), |txn| {
         Box::pin(async move {
-            let url = txn.get(URL).await?.expect("the source's URL");
-            let url = String::from_utf8_lossy(&url);
-            let (without_port, _) = url.rsplit_once(':').expect("a port");
-            txn.put(URL, format!("{without_port}:{port}"), Check::Unchanged)?;
+            // Revision 9d3efb69 encrypts the whole URL, so it is replaced. The channel's password stays encrypted.
+            assert!(txn.get(URL).await?.is_some(), "the source's URL is missing");
+            txn.put(
+                URL,
+                format!("mysql://mover:secret@127.0.0.1:{port}"),
+                Check::Unchanged,
+            )?;
             let channel = txn.get(CHANNEL).await?.expect("the replica's configuration");
             let mut channel: serde_json::Value = serde_json::from_slice(&channel).expect("JSON");
             *channel.pointer_mut("/options/port").expect("a port") = port.into();

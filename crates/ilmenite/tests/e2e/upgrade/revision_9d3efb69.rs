@@ -7,8 +7,8 @@ use super::released::{
     OF_9D3EFB69, assert_recorded_results, expected, fixture, fixture_without_data, resume, start,
     time_between_marks, uri,
 };
-use super::{number, texts};
-use crate::support::{admin_check, run};
+use super::texts;
+use crate::support::{admin_check, number, run};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deltas_and_search_indexes_stay_consistent_with_new_writes() {

@@ -1,0 +1,18 @@
+//! The end-to-end tests that take too long for `cargo test --workspace`, because they run many servers, large
+//! inputs or long workloads. The gate runs them with `cargo test --workspace --test system`.
+//!
+//! They follow the rules of the `e2e` target, which keeps at least one quick test of each feature.
+
+mod change_kinds;
+mod cluster;
+mod interrupt;
+mod kill;
+mod migration;
+mod online;
+mod oracle;
+mod outages;
+mod point_in_time;
+mod replication;
+#[path = "../support/mod.rs"]
+mod support;
+mod survival;
