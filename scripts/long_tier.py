@@ -1,0 +1,170 @@
+"""Defines and runs the slices of the long test tier. `scripts/test-long` prepares the environment."""
+
+import argparse
+import json
+import os
+import re
+import secrets
+import subprocess
+import sys
+import time
+from dataclasses import dataclass
+
+# The longest time that a slice should take on two slow cores, without its build.
+LIMIT_MINUTES = 20
+# Soak tests have their own command, and `scripts/object-stores` runs the tests of other object stores.
+EXCLUDED = re.compile(r"soak_|^objstore/unit tests::servers::")
+
+
+@dataclass(frozen=True)
+class Slice:
+    name: str
+    # A pattern for the start of `PACKAGE/TARGET TEST`. A test belongs to the first slice that matches it.
+    tests: str | None = None
+    # Shell commands, in which $programs is the directory of the debug build and $seed the seed of the run.
+    commands: tuple[str, ...] = ()
+
+
+def modules(*names: str) -> str:
+    """Returns the pattern for the end-to-end tests in the named modules."""
+    return rf"ilmenite/(e2e|system) ({'|'.join(names)})"
+
+
+ORACLE = '"$programs/ilmenite-oracle" --seed "$seed"'
+SLICES = [
+    Slice("matrix", "ddl/system "),
+    Slice("schema", "(alter|backfill|backup|catalog|ddl|node|stats|table|task)/"),
+    Slice("simulator", "sim/", ('"$programs/ilmenite-sim" --minutes 3',)),
+    Slice("storage", "(embedded|fjall-internals|locks|store|ship|sort|objstore|formats)/", ("scripts/object-stores",)),
+    Slice(
+        "tikv",
+        "(tikv|tikv-server|proto|coprocessor)/",
+        ("cargo test --locked -p ilmenite-interop --test tikv_client",),
+    ),
+    Slice("sql", "frontend/"),
+    Slice("jobs", modules("change_kinds", "empty_table_index", "interrupt", "jobs", "kill", "online", "partitioning")),
+    Slice("cluster-jobs", modules("cluster::(?!isolation|large_|pushdown)", "outages")),
+    Slice("cluster-sql", modules("cluster")),
+    Slice("recovery", modules("backup", "import", "point_in_time", "shipping", "upgrade")),
+    Slice("replication", modules("replication", "oracle::.*(chain|replicate)")),
+    Slice(
+        "random-migrations",
+        modules("migration::generated"),
+    ),
+    Slice(
+        "other-sources",
+        commands=(
+            f'{ORACLE} --migrations 20 --source "$(scripts/mysqld 5.7)"',
+            f'{ORACLE} --migrations 20 --source "$(command -v mariadbd)"',
+        ),
+    ),
+    Slice("migration", modules("migration", "take_over")),
+    Slice("histories", modules("oracle::.*histories")),
+    Slice("locking", modules("oracle::.*(interleavings|lock_)")),
+    Slice(
+        "queries",
+        modules("oracle"),
+        (
+            f"{ORACLE} --minutes 1 --family beside-nodes",
+            f'{ORACLE} --minutes 2 --family beside-mysql --peer "$ILMENITE_MYSQLD"',
+        ),
+    ),
+    Slice("survival", modules("survival", "memory")),
+    Slice("server", "ilmenite/"),
+    Slice("libraries", ""),
+    Slice(
+        "benchmarks",
+        commands=("cargo test --locked -p ilmenite-bench --bin bench", '"$programs/bench" all --smoke'),
+    ),
+    Slice(
+        "instructions",
+        commands=(
+            "command -v valgrind || { apt-get update -qq && apt-get install -y -qq valgrind; }",
+            'cargo build --release --locked && scripts/check-instructions "$programs/../release/ilmenite"',
+        ),
+    ),
+]
+
+
+@dataclass(frozen=True)
+class Binary:
+    # `PACKAGE/TARGET`, as `scripts/timed-tests` prints it.
+    label: str
+    # The arguments with which `cargo test` selects the binary.
+    selection: tuple[str, ...]
+    tests: tuple[str, ...]
+
+
+def build_binaries() -> list[Binary]:
+    """Builds the programs and all test binaries, and lists the tests of each binary."""
+    binaries = []
+    for targets in ([], ["--test", "system"]):
+        build = ["cargo", "test", "--workspace", "--locked", "--no-run", "--message-format=json-render-diagnostics"]
+        for line in subprocess.check_output(build + targets, text=True).splitlines():
+            artifact = json.loads(line)
+            if not artifact.get("executable") or not artifact["profile"]["test"]:
+                continue
+            directory = os.path.basename(os.path.dirname(artifact["manifest_path"]))
+            package = directory if directory == "ilmenite" else f"ilmenite-{directory}"
+            kind, name = artifact["target"]["kind"][0], artifact["target"]["name"]
+            target = (f"--{kind}", name) if kind in ("test", "bin") else ("--lib",)
+            listing = subprocess.check_output([artifact["executable"], "--list"], text=True)
+            tests = tuple(re.findall(r"^(\S+): test$", listing, re.MULTILINE))
+            label = f"{directory}/{name if kind == 'test' else 'unit'}"
+            binaries.append(Binary(label, ("-p", package, *target), tests))
+    # With a test target, the programs get the same features as the tests, so no library is compiled twice.
+    subprocess.check_call(["cargo", "build", "--workspace", "--locked", "--bins", "--test", "system"])
+    return binaries
+
+
+def slice_of(test: str) -> Slice | None:
+    if EXCLUDED.search(test):
+        return None
+    return next(part for part in SLICES if part.tests is not None and re.match(part.tests, test))
+
+
+def run_slice(part: Slice, binaries: list[Binary], environment: dict[str, str]) -> list[str]:
+    """Runs a slice to its end, and returns its failed steps."""
+    steps = []
+    for binary in binaries:
+        tests = [test for test in binary.tests if slice_of(f"{binary.label} {test}") is part]
+        # The tests run one at a time, because this tier checks time limits.
+        options = ["--include-ignored", "--test-threads=1", "--exact"]
+        if tests:
+            steps.append((binary.label, ["scripts/timed-tests", "--locked", *binary.selection, "--", *options, *tests]))
+    if part.tests is not None and not steps:
+        return ["its pattern matches no test"]
+    steps += [(command, ["bash", "-c", command]) for command in part.commands]
+    return [name for name, command in steps if subprocess.call(command, env=environment) != 0]
+
+
+def main() -> int:
+    names = [part.name for part in SLICES]
+    parser = argparse.ArgumentParser(prog="scripts/test-long", description="Runs slices of the long test tier.")
+    parser.add_argument("slices", nargs="+", choices=[*names, "all"], metavar="SLICE", help=", ".join([*names, "all"]))
+    chosen = parser.parse_args().slices
+    binaries = build_binaries()
+    programs = os.path.join(os.environ.get("CARGO_TARGET_DIR", "target"), "debug")
+    summary, passed = [], True
+    for part in SLICES:
+        if part.name not in chosen and "all" not in chosen:
+            continue
+        seed = os.environ.get("ILMENITE_TEST_SEED", str(secrets.randbelow(1 << 32)))
+        repeat = f"ILMENITE_TEST_SEED={seed} scripts/test-long {part.name}"
+        print(f"test-long: {repeat}", flush=True)
+        variables = {"ILMENITE_TEST_TIER": "long", "ILMENITE_TEST_SEED": seed, "seed": seed, "programs": programs}
+        began = time.monotonic()
+        failed = run_slice(part, binaries, os.environ | variables)
+        minutes = (time.monotonic() - began) / 60
+        outcome = f"FAILED ({'; '.join(failed)})" if failed else "passed"
+        advice = "; split this slice" if minutes > LIMIT_MINUTES else ""
+        summary.append(f"test-long: {repeat}: {outcome} in {minutes:.1f} min{advice}")
+        print(summary[-1], flush=True)
+        passed = passed and not failed
+    if len(summary) > 1:
+        print("", *summary, sep="\n")
+    return 0 if passed else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
