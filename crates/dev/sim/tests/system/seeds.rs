@@ -49,7 +49,7 @@ fn fixed_seeds_pass() {
 #[test]
 fn seed_with_a_reused_row_id_passes() {
     const MARK: &str = "waiting insert finds its row id in use";
-    let report = run_seed(83, None, Trace::No);
+    let report = run_seed(47, None, Trace::No);
     assert!(report.passed(), "{report}");
     assert!(
         report.marks.contains(MARK),
@@ -89,7 +89,7 @@ fn deliberate_bugs_are_detected() {
     let mut undetected = Vec::new();
     for mutation in Mutation::ALL {
         let seed = match mutation {
-            Mutation::NoReconcile => 5,
+            Mutation::NoReconcile => 37,
             Mutation::NoLeaseCheck => 15,
             Mutation::ErrorIsEmpty => 11,
             Mutation::GapInRanges => 1,
