@@ -22,8 +22,9 @@ fn testing_one_crate_enables_the_same_features_as_testing_the_workspace() {
         workspace.len()
     );
     let mut wrong = BTreeSet::new();
-    // `ilmenite-testkit` cannot be its own dev-dependency, and has no tests.
-    for of in crates().iter().filter(|of| of.name != "ilmenite-testkit") {
+    // These crates cannot have `ilmenite-testkit` as a dev-dependency, and have no tests.
+    let untested = ["ilmenite-testkit", "ilmenite-boxed-async"];
+    for of in crates().iter().filter(|of| !untested.contains(&of.name.as_str())) {
         for other in feature_sets(&format!("--package={}", of.name)).difference(&workspace) {
             let package = other.rsplit_once(' ').filter(|(name, _)| name.contains(' '));
             let package = package.map_or(other.as_str(), |(name, _)| name);

@@ -1,4 +1,4 @@
-//! Tests that a rewritten method behaves like an `async fn`.
+//! Tests that a method under `#[boxed_async]` behaves like an `async fn`.
 
 use std::fmt::Display;
 use std::sync::Arc;
