@@ -9,7 +9,7 @@ use ahash::AHashMap;
 use ilmenite_catalog::{SchemaView, TableId, TableInfo};
 use ilmenite_codec::key::{TableKey, decode_table_key};
 use ilmenite_error::Result;
-use ilmenite_stats::write_counters::update;
+use ilmenite_stats::write_counters::{self, WriteCounters};
 use ilmenite_store::{CommitOptions, StoreRef, Transaction};
 use parking_lot::Mutex;
 
@@ -21,7 +21,7 @@ pub struct ModifiedRowCounts {
     tables: Mutex<AHashMap<TableId, Counts>>,
     /// Serializes flushes, so that a completed flush guarantees that all earlier counts are stored, even
     /// those that a concurrent flush had taken.
-    telling: tokio::sync::Mutex<()>,
+    flush_lock: tokio::sync::Mutex<()>,
     pub keys: WrittenKeySampler,
 }
 
@@ -29,6 +29,10 @@ pub struct ModifiedRowCounts {
 #[derive(Default)]
 struct Counts {
     unflushed: u64,
+    /// The rows of the whole table that a flush has taken, but that `flushed_total` does not include yet.
+    flushing: u64,
+    /// The total that the latest flush has stored, or is about to store.
+    flushed_total: u64,
     /// The counter from `ModifiedRowCounts::watch`, which all partitions of a table share.
     watched: Weak<AtomicU64>,
 }
@@ -49,13 +53,22 @@ impl ModifiedRowCounts {
         counter
     }
 
-    pub(crate) fn unflushed(&self, table: &TableInfo) -> u64 {
+    /// Returns the stored counters of a watched table, with this node's rows added. Each row is counted once,
+    /// even during a flush.
+    pub(crate) async fn counters(
+        &self,
+        store: &StoreRef,
+        table: &TableInfo,
+    ) -> ilmenite_store::Result<WriteCounters> {
+        // The store is read first, so it cannot include rows that are still `unflushed` or `flushing` below.
+        let mut counters = write_counters::of_table(store, table.id).await?;
         let tables = self.tables.lock();
-        table
-            .physical_ids()
-            .filter_map(|id| tables.get(&id))
-            .map(|counts| counts.unflushed)
-            .sum()
+        if let Some(counts) = tables.get(&table.id) {
+            counters.rows = counters.rows.max(counts.flushed_total) + counts.flushing;
+        }
+        let physical = table.physical_ids().filter_map(|id| tables.get(&id));
+        counters.rows += physical.map(|counts| counts.unflushed).sum::<u64>();
+        Ok(counters)
     }
 
     /// Returns the number of rows that a transaction is about to write to each table, and samples the row
@@ -101,7 +114,7 @@ impl ModifiedRowCounts {
     /// Flushes the counts to the cluster-wide totals in the store. Discards the counts of tables that other
     /// nodes do not know.
     pub(crate) async fn flush(
-        &self,
+        self: &Arc<Self>,
         store: &StoreRef,
         options: CommitOptions,
         view: &SchemaView,
@@ -113,26 +126,43 @@ impl ModifiedRowCounts {
             Some(_) => Some(id),
             None => partitions.get(&id).copied(),
         };
-        let _one_at_a_time = self.telling.lock().await;
-        let mut tables: AHashMap<TableId, u64> = AHashMap::new();
-        self.tables.lock().retain(|id, counts| {
-            let rows = std::mem::take(&mut counts.unflushed);
-            if rows > 0
-                && let Some(table) = table_of(*id)
-            {
-                *tables.entry(table).or_default() += rows;
-            }
-            counts.watched.strong_count() > 0
-        });
-        let counted: Vec<(TableId, u64)> = tables.into_iter().collect();
-        for (at, (table, rows)) in counted.iter().enumerate() {
-            let rows = *rows;
-            let told = update(store, *table, options, move |written| written.rows += rows).await;
-            if let Err(error) = told {
-                self.add(&counted[at..]);
+        let _one_at_a_time = self.flush_lock.lock().await;
+        for (table, rows) in self.begin_flush(table_of) {
+            let counts = self.clone();
+            let add_rows = move |stored: &mut WriteCounters| {
+                stored.rows += rows;
+                counts.set_flush_state(table, 0, stored.rows);
+            };
+            if let Err(error) = write_counters::update(store, table, options, add_rows).await {
+                self.set_flush_state(table, rows, 0);
                 return Err(error.into());
             }
         }
         Ok(())
+    }
+
+    /// Returns the rows to be flushed for each table, including those that a failed flush has left.
+    fn begin_flush(&self, table_of: impl Fn(TableId) -> Option<TableId>) -> AHashMap<TableId, u64> {
+        let mut taken: AHashMap<TableId, u64> = AHashMap::new();
+        let mut tables = self.tables.lock();
+        tables.retain(|id, counts| {
+            let rows = std::mem::take(&mut counts.unflushed) + std::mem::take(&mut counts.flushing);
+            if rows > 0
+                && let Some(table) = table_of(*id)
+            {
+                *taken.entry(table).or_default() += rows;
+            }
+            counts.watched.strong_count() > 0
+        });
+        for (table, rows) in &taken {
+            tables.entry(*table).or_default().flushing = *rows;
+        }
+        taken
+    }
+
+    fn set_flush_state(&self, table: TableId, flushing: u64, flushed_total: u64) {
+        let mut tables = self.tables.lock();
+        let counts = tables.entry(table).or_default();
+        (counts.flushing, counts.flushed_total) = (flushing, flushed_total);
     }
 }

@@ -9,8 +9,10 @@ use std::time::Duration;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use ilmenite_catalog::{TableId, TableInfo};
 use ilmenite_stats::TableStatistics;
-use ilmenite_stats::write_counters::{self, WriteCounters};
+use ilmenite_stats::write_counters::WriteCounters;
 use ilmenite_store::{KeyRange, KvBatch, Result, ScanOptions, StoreRef};
+
+use crate::modified_row_counts::ModifiedRowCounts;
 
 /// The number of rows at which counting stops. Partitions share it, but each gets `MIN_COUNTED_ROWS`.
 const COUNTED_ROWS: usize = 2_000;
@@ -27,12 +29,11 @@ pub(crate) struct RowEstimate {
 }
 
 impl RowEstimate {
-    /// Estimates a table's rows. `unflushed` is the number of written rows that the stored counters still lack.
     pub(crate) async fn of(
         store: &StoreRef,
         table: &TableInfo,
         statistics: Option<&TableStatistics>,
-        unflushed: u64,
+        written_rows: &ModifiedRowCounts,
     ) -> Result<RowEstimate> {
         if store.exclusive() {
             let stored = RowEstimate::of_regions(store, table, statistics).await?;
@@ -47,8 +48,7 @@ impl RowEstimate {
             return Ok(exact);
         }
         let mut estimate = RowEstimate::of_regions(store, table, statistics).await?;
-        let mut written = write_counters::of_table(store, table.id).await?;
-        written.rows += unflushed;
+        let written = written_rows.counters(store, table).await?;
         let counted = counts.iter().map(|count| count.rows).sum();
         estimate.rows = limited(estimate.rows, counted, &written, table.partition.is_some());
         for (rows, count) in estimate.partitions.iter_mut().zip(counts) {

@@ -128,9 +128,15 @@ impl TableStatsCache {
         };
         let counting = Instant::now();
         let written = self.written_rows.watch(info);
-        let (before, unflushed) = (written.load(Ordering::Relaxed), self.written_rows.unflushed(info));
+        let before = written.load(Ordering::Relaxed);
         // The future is boxed so that it does not enlarge the future of every statement.
-        let estimate = Box::pin(RowEstimate::of(store, info, statistics.as_deref(), unflushed)).await?;
+        let estimate = Box::pin(RowEstimate::of(
+            store,
+            info,
+            statistics.as_deref(),
+            &self.written_rows,
+        ))
+        .await?;
         let tolerated =
             (estimate.rows as u64 / CHANGED_SHARE).max(BUSY_TABLE_WRITES.min(before / CHANGED_SHARE));
         let known = CachedTableStats {

@@ -6,6 +6,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio_util::sync::CancellationToken;
 
+use super::gated_store::{ScanGate, gated_node};
 use super::{ok, rows};
 use crate::testing::{Node, run};
 
@@ -389,4 +390,23 @@ async fn statistics_and_estimates_skip_deleted_keys() {
             "{sql}"
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_that_are_flushed_during_an_estimate_are_counted_once() {
+    let (node, gate) = gated_node().await;
+    let s = &mut node.session();
+    fill(s).await;
+    gate.send_replace(ScanGate {
+        holds_region_lookups: true,
+        other_keys: 1_000_000,
+        ..ScanGate::default()
+    });
+    let flush = async {
+        gate.subscribe().wait_for(|gate| gate.surveyed > 0).await.unwrap();
+        node.engine.flush_written_rows().await.unwrap();
+        gate.send_modify(|gate| gate.holds_region_lookups = false);
+    };
+    let (plan, ()) = tokio::join!(rows(s, "EXPLAIN SELECT * FROM t"), flush);
+    assert!(plan[0].contains(&format!("|{ROWS}.00|")), "{plan:?}");
 }

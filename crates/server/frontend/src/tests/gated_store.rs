@@ -32,6 +32,10 @@ pub(super) struct ScanGate {
     pub failing_scan: Option<usize>,
     /// Whether regions are reported with their real size, and in pages of normal length.
     pub has_real_regions: bool,
+    /// Whether region lookups wait.
+    pub holds_region_lookups: bool,
+    /// The number of keys of other tables that each region reports.
+    pub other_keys: u64,
 }
 
 /// Starts a node whose full table scans pass through the returned gate, which is open.
@@ -124,9 +128,13 @@ impl Store for GatedSharedStore {
 
     async fn regions(&self, range: &KeyRange) -> Result<Vec<Region>> {
         self.gate.send_modify(|gate| gate.surveyed += 1);
+        let mut gate = self.gate.subscribe();
+        gate.wait_for(|gate| !gate.holds_region_lookups).await.unwrap();
         let mut regions = self.store.regions(range).await?;
-        if !self.gate.borrow().has_real_regions {
-            for region in &mut regions {
+        for region in &mut regions {
+            let gate = gate.borrow();
+            region.approximate_keys += gate.other_keys;
+            if !gate.has_real_regions {
                 region.approximate_bytes = 128 << 20;
             }
         }
