@@ -255,6 +255,7 @@ async fn create(ctx: &SessionContext, create: &CreateMigration) -> Result<u64> {
         is_cancelling: false,
         findings: Vec::new(),
         restarts: 0,
+        copy_start: None,
         copy_end: None,
         verifications: 0,
         switch: Switch::default(),

@@ -1,7 +1,7 @@
 //! Copies databases that are being written to, and makes the copy consistent by replaying the source's log.
 //!
 //! 1. [`prepare`] reads the position G0, creates the tables, and starts to spool the log from G0. Every
-//!    transaction before G0 is visible to the copy.
+//!    transaction before G0 is visible to the copy, once those in `prepared_xa` have ended.
 //! 2. [`copy()`] reads each table in short transactions, and then reads the position G1.
 //! 3. [`catch_up`] replays the log up to G1 as puts and deletes by primary key. A row that changed during the
 //!    copy thus ends with its last image, whichever version the copy saw. From G1 on, the log is applied
@@ -27,7 +27,7 @@ use crate::job::{MigrationJob, ObjectName, Phase, is_about_object, refused};
 use crate::object::{ACCOUNT, MigrationObject, ObjectState, VIEW};
 use crate::run::Run;
 use crate::source_server::Flavor;
-use crate::{accounts, indexes, programs};
+use crate::{accounts, indexes, prepared_xa, programs};
 
 const MISSING_OBJECT: [u16; 2] = [code::no_such_table, code::unknown_database];
 const WAIT_SLICE: Duration = Duration::from_secs(5);
@@ -108,10 +108,19 @@ pub(crate) async fn prepare(run: &Run) -> Result<()> {
     accounts::copy(run).await?;
     protect_tables(context, &objects, &info, start).await?;
     context.channel.start(Threads::Receiver).await?;
-    run.enter(Phase::Copying).await
+    prepared_xa::wait(run).await?;
+    let copy_start = context
+        .source
+        .position(&mut context.source.connect().await?)
+        .await?;
+    run.update(move |job| {
+        job.enter(Phase::Copying);
+        job.copy_start = Some(copy_start);
+    })
+    .await
 }
 
-/// Stores the objects, and creates the tables  among them. Unless the start
+/// Stores the objects, and creates the tables among them. Unless the start
 /// position `is_visible`, it also waits until readers see the transactions before that position.
 pub(crate) async fn create_tables(
     run: &Run,
@@ -317,6 +326,7 @@ pub(crate) async fn replay(
         })
     };
     let catch_up = CatchUp {
+        copy_start: job.copy_start.clone(),
         idempotent_until: Some(end.clone()),
         table_starts: objects.iter().filter_map(start).collect(),
         tables: copied,

@@ -106,6 +106,9 @@ pub(crate) struct MigrationJob {
     pub findings: Vec<Finding>,
     /// The number of consecutive times that a copy had to be repeated.
     pub restarts: u32,
+    /// The source's position before the first copy read any rows.
+    #[serde(default)]
+    pub copy_start: Option<Position>,
     /// The source's position after the copy. Once it has been applied, the tables are consistent.
     pub copy_end: Option<Position>,
     /// The number of verifications that have been requested.

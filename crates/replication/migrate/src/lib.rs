@@ -35,6 +35,7 @@ mod json_types;
 mod object;
 mod one_time;
 mod preflight;
+mod prepared_xa;
 mod programs;
 mod recopy;
 mod records;

@@ -522,8 +522,9 @@ impl Pass<'_> {
 
     async fn commit_prepared(&mut self, start: &TransactionStart, xid: &str) -> Result<()> {
         let Some(&chunks) = self.state.progress.prepared.get(xid) else {
-            // It was prepared before the rewind point, so the copy has waited for its locks.
-            if self.scope(start).is_repeated() {
+            // The copy has its rows. If it was prepared before the rewind point, the copy waited for its locks.
+            let scope = self.scope(start);
+            if scope.precedes_copy() || scope.is_repeated() {
                 return Ok(());
             }
             let message =

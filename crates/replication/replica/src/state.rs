@@ -34,6 +34,10 @@ pub(crate) enum ApplyMode {
 /// The rules for applying the log to tables that were copied after the channel's starting position.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct CatchUp {
+    /// A position before the first read of the copy. The copy has the rows of every XA transaction that was
+    /// prepared before the channel's starting position and committed before this one.
+    #[serde(default)]
+    pub copy_start: Option<Position>,
     /// The position up to which row events are applied as puts and deletes by primary key.
     pub idempotent_until: Option<Position>,
     pub table_starts: Vec<TableStart>,

@@ -176,6 +176,45 @@ async fn busy_tables_are_copied_again_while_the_others_keep_following() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs MySQL"]
+async fn xa_transaction_that_is_prepared_at_the_start_delays_the_copy() {
+    let pair = ServerPair::start(&[]).await;
+    let (old, new) = (
+        &mut pair.connect_mysql().await,
+        &mut pair.ilmenite.connect().await,
+    );
+    run_all(
+        old,
+        &[
+            "CREATE DATABASE shop",
+            "CREATE TABLE shop.t (id INT PRIMARY KEY)",
+            "XA START X'ff00', 'branch'",
+            "INSERT INTO shop.t VALUES (1)",
+            "XA END X'ff00', 'branch'",
+            "XA PREPARE X'ff00', 'branch'",
+        ],
+    )
+    .await;
+    let start = format!(
+        "ADMIN CREATE MIGRATION FROM '{}' DATABASES shop WITH follow",
+        pair.url
+    );
+    run(new, &start).await;
+    wait_until(120, "the job waits", || async {
+        let status = rows(&mut pair.ilmenite.connect().await, "ADMIN SHOW MIGRATIONS").await;
+        status
+            .concat()
+            .iter()
+            .any(|text| text.contains("XA transactions"))
+    })
+    .await;
+    run(old, "XA COMMIT X'ff00', 'branch'").await;
+    pair.migrate(&["--follow", "shop"], 0).await;
+    assert_eq!(rows(new, "SELECT id FROM shop.t").await, [["1"]]);
+    assert_eq!(imports(new, "t").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MySQL"]
 async fn statements_that_cannot_be_replayed_are_followed_by_copying() {
     let hides_keys = "--show-gipk-in-create-table-and-information-schema=OFF";
     let pair = ServerPair::start(&[hides_keys]).await;

@@ -57,6 +57,11 @@ impl Scope<'_> {
         self.precedes(self.state.progress.detached.rewound_from.as_ref())
     }
 
+    /// Returns whether the transaction ended before the copy of the tables began.
+    pub(super) fn precedes_copy(&self) -> bool {
+        self.precedes(self.state.config.catch_up.copy_start.as_ref())
+    }
+
     fn table_state(&self, database: &str, table: &str) -> TableState {
         let (catch_up, detached) = (&self.state.config.catch_up, &self.state.progress.detached.tables);
         let key = || TableKey::new(database, table);
