@@ -88,12 +88,11 @@ impl Core {
     /// Begins a transaction and returns its start timestamp.
     pub(crate) async fn begin(&self) -> Result<Timestamp> {
         self.check_open()?;
-        let start_ts = match self.sync_log() {
-            Some(log) => Box::pin(log.limit_wait(self.oracle.begin())).await??,
-            None => self.oracle.begin().await?,
-        };
-        self.transactions.begin(start_ts);
-        Ok(start_ts)
+        let begin = || self.oracle.begin(|start_ts| self.transactions.begin(start_ts));
+        match self.sync_log() {
+            Some(log) => Box::pin(log.limit_wait(begin())).await?,
+            None => begin().await,
+        }
     }
 
     /// Returns `DiskFull` if there is too little free disk space for a write with this purpose.

@@ -102,7 +102,10 @@ impl Oracle {
     }
 
     /// Allocates a unique start timestamp. See `Store::begin_timestamp`.
-    pub(crate) async fn begin(&self) -> Result<Timestamp> {
+    ///
+    /// `register` runs before any later timestamp can be read, so that garbage collection cannot choose a later
+    /// safe point without seeing the transaction.
+    pub(crate) async fn begin(&self, register: impl FnOnce(Timestamp)) -> Result<Timestamp> {
         loop {
             let ended = self.flight_ended.notified();
             {
@@ -110,10 +113,12 @@ impl Oracle {
                 match &mut state.flight {
                     None => {
                         self.advance(&mut state, 1)?;
+                        register(Timestamp(state.last));
                         return Ok(Timestamp(state.last));
                     }
                     Some(flight) if flight.given + 1 < flight.end => {
                         flight.given += 1;
+                        register(Timestamp(flight.given));
                         return Ok(Timestamp(flight.given));
                     }
                     Some(_) => {}
@@ -280,10 +285,10 @@ mod tests {
     #[tokio::test]
     async fn timestamps_allocated_during_a_commit_are_below_its_timestamp() {
         let (o, _) = oracle(Timestamp::ZERO, wall_ms);
-        let before = o.begin().await.unwrap();
+        let before = o.begin(drop).await.unwrap();
         let flight = o.begin_commit_batch(3).unwrap();
         let read = o.timestamp().unwrap();
-        let began = o.begin().await.unwrap();
+        let began = o.begin(drop).await.unwrap();
         assert!(before <= read && read < flight.first);
         assert!(
             read < began && began < flight.first,
@@ -300,11 +305,11 @@ mod tests {
         let o = Arc::new(o);
         let flight = o.begin_commit_batch(1).unwrap();
         for _ in 0..GAP - 1 {
-            assert!(o.begin().await.unwrap() < flight.first);
+            assert!(o.begin(drop).await.unwrap() < flight.first);
         }
         let waiting = tokio::spawn({
             let o = o.clone();
-            async move { o.begin().await.unwrap() }
+            async move { o.begin(drop).await.unwrap() }
         });
         tokio::time::sleep(Duration::from_millis(20)).await;
         assert!(!waiting.is_finished());
@@ -317,14 +322,14 @@ mod tests {
         let stored = Timestamp::from_millis(wall_ms() + 3_600_000);
         let (o, bound) = oracle(stored, wall_ms);
         let began = Instant::now();
-        let first = o.begin().await.unwrap();
+        let first = o.begin(drop).await.unwrap();
         assert!(first > stored);
         assert!(
             bound.load(Ordering::SeqCst) >= first.0,
             "stored before it is handed out"
         );
         std::thread::sleep(Duration::from_millis(40));
-        let later = o.begin().await.unwrap();
+        let later = o.begin(drop).await.unwrap();
         let moved = later.millis() - first.millis();
         let passed = began.elapsed().as_millis() as u64;
         assert!((20..=passed + 2).contains(&moved), "moved {moved} ms");
@@ -335,7 +340,7 @@ mod tests {
     #[tokio::test]
     async fn unpersisted_timestamp_bound_is_stored_with_the_next_write() {
         let o = Oracle::new(Timestamp::ZERO, wall_ms, Box::new(|_| Ok(false)));
-        let read = o.begin().await.unwrap();
+        let read = o.begin(drop).await.unwrap();
         for written in [false, true] {
             let flight = o.begin_commit_batch(1).unwrap();
             let bound = flight.new_bound.expect("a bound is owed");
@@ -348,7 +353,7 @@ mod tests {
     #[tokio::test]
     async fn batched_timestamps_are_unique_and_within_one_millisecond() {
         let (o, _) = oracle(Timestamp::ZERO, wall_ms);
-        let mut last = o.begin().await.unwrap();
+        let mut last = o.begin(drop).await.unwrap();
         for count in [1, 1000, 200_000, 262_143, 5] {
             let upto = o.begin_many(count).await.unwrap();
             assert!(upto.0 - (count - 1) > last.0, "{count}");

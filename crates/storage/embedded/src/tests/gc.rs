@@ -219,3 +219,27 @@ async fn reverse_scan_during_a_sweep_does_not_return_deleted_rows() {
         batch.value(0)
     );
 }
+
+#[tokio::test]
+async fn safe_point_never_passes_a_transaction_that_is_beginning() {
+    let dir = tempfile::tempdir().unwrap();
+    let s = open_gc(&dir);
+    let deadline = std::time::Instant::now() + Duration::from_millis(ilmenite_testkit::by_tier(500, 5000));
+    let is_running = move || std::time::Instant::now() < deadline;
+    // Several threads make it likely that the test's thread is preempted right after it has got its timestamp.
+    let collectors = [s.clone(), s.clone(), s.clone()].map(|s| {
+        std::thread::spawn(move || {
+            while is_running() {
+                s.run_gc().unwrap();
+            }
+        })
+    });
+    while is_running() {
+        let start_ts = s.begin_timestamp().await.unwrap();
+        s.core.gc.check_readable(start_ts).unwrap();
+        s.core.transactions.end(start_ts);
+    }
+    for collector in collectors {
+        collector.join().unwrap();
+    }
+}
