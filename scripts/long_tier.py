@@ -32,7 +32,7 @@ def modules(*names: str) -> str:
 
 ORACLE = '"$programs/ilmenite-oracle" --seed "$seed"'
 SLICES = [
-    Slice("matrix", "ddl/system "),
+    Slice("matrix", "ddl/system (?!model_check)"),
     Slice("schema", "(alter|backfill|backup|catalog|ddl|node|stats|table|task)/"),
     Slice("simulator", "sim/", ('"$programs/ilmenite-sim" --minutes 3',)),
     Slice("storage", "(embedded|fjall-internals|locks|store|ship|sort|objstore|formats)/", ("scripts/object-stores",)),

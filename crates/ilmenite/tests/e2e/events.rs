@@ -1,7 +1,7 @@
 //! Tests that events run across a failover, and that a restored copy of a store does not run them.
 
-use crate::shipping::wait_for_checkpoint;
 use crate::support::cluster::Cluster;
+use crate::support::shipping::wait_for_checkpoint;
 use crate::support::{Server, binary, output, run, value, wait_until};
 
 const TICK: &str = "CREATE TABLE ticks (at DATETIME); \

@@ -32,7 +32,6 @@ mod procedures;
 mod process;
 mod programs;
 mod service;
-mod shipping;
 mod slow_log;
 mod smoke;
 mod store_process;

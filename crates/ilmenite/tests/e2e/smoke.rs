@@ -86,3 +86,17 @@ async fn table_is_restored_to_the_moment_before_a_mistake() {
     let totals = rows(conn, "SELECT total FROM test.orders ORDER BY id").await;
     assert_eq!(totals, [["11"], ["20"], ["30"]]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn table_locks_and_named_locks_exclude_other_sessions() {
+    let server = Server::start().await;
+    let (holder, other) = (&mut server.connect().await, &mut server.connect().await);
+    create_orders(holder).await;
+    run(holder, "LOCK TABLES shop.orders READ").await;
+    assert_eq!(value(holder, "SELECT GET_LOCK('report', 0)").await, "1");
+    run(other, "SET lock_wait_timeout = 1").await;
+    assert_eq!(refused(other, "DELETE FROM shop.orders").await, 1205);
+    assert_eq!(value(other, "SELECT GET_LOCK('report', 0)").await, "0");
+    run(holder, "UNLOCK TABLES").await;
+    run(other, "DELETE FROM shop.orders").await;
+}

@@ -1,15 +1,12 @@
 //! Robustness and security tests: a single client must not be able to harm the server or other clients, or
-//! exceed its privileges. The tests that exhaust a resource are in the `system` target.
+//! exceed its privileges. The tests that exhaust a resource or inject a fault are in the `system` target.
 
 mod access;
 mod certificates;
 mod cursors;
 mod features;
 mod no_silent_ignore;
-mod nodes;
 mod privilege_escalation;
 mod privileges;
 mod protocol;
 mod roles;
-mod storage;
-mod table_locks;

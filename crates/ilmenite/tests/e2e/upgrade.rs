@@ -1,23 +1,12 @@
-//! Tests that data directories, backups and shipped logs written by older versions still open, and that their
-//! unfinished jobs finish. `input/README.md` describes the fixtures.
+//! Tests that the oldest data directory still opens, and that its unfinished job finishes. The later fixtures are
+//! tested in the `system` target, and `input/README.md` describes them all.
 
 mod history;
-// These tests need Linux, because the jobs stored in their archived data directory refer to files through
-// `/proc/self/cwd`.
-#[cfg(target_os = "linux")]
-mod paused_builds;
-#[cfg(target_os = "linux")]
-mod released;
-#[cfg(target_os = "linux")]
-mod replication;
-#[cfg(target_os = "linux")]
-mod revision_9d3efb69;
-
-use std::path::Path;
 
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, OptsBuilder};
 
+use crate::support::upgrade::{texts, unpack};
 use crate::support::{Server, admin_check, job, number, rows, run};
 
 /// An archived data directory in format 1, the first data format. Despite the file's name, it predates
@@ -25,25 +14,6 @@ use crate::support::{Server, admin_check, job, number, rows, run};
 const OF_0_1_0: &str = "directory-of-0.1.0.tar.zst";
 /// The job id of the paused index build in the archive.
 const PAUSED: i64 = 11;
-
-fn unpack(archive: &str, into: &Path) {
-    let input = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/input")
-        .join(archive);
-    let file = std::fs::File::open(&input).expect("the archive is there");
-    // The archive was compressed with a window as large as the directory, so raise the decoder's window
-    // limit.
-    let mut decoder = zstd::Decoder::new(file).expect("zstd's format");
-    decoder.window_log_max(27).expect("a window of 128 MiB");
-    tar::Archive::new(decoder)
-        .unpack(into)
-        .expect("the archive is whole");
-}
-
-async fn texts(conn: &mut Conn, sql: &str) -> Vec<String> {
-    let rows = rows(conn, sql).await;
-    rows.into_iter().map(|row| row.join("|")).collect()
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_directory_of_0_1_0_opens_and_its_paused_job_resumes() {

@@ -15,9 +15,11 @@ pub(crate) mod load;
 pub(crate) mod raw_client;
 pub(crate) mod replication;
 pub(crate) mod s3;
+pub(crate) mod shipping;
 mod sql;
 pub(crate) mod sysbench;
 pub(crate) mod tidb;
+pub(crate) mod upgrade;
 mod worker;
 
 use std::collections::BTreeMap;

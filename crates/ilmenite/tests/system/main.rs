@@ -5,6 +5,7 @@
 
 mod change_kinds;
 mod cluster;
+mod import;
 mod interrupt;
 mod kill;
 mod migration;
@@ -13,6 +14,8 @@ mod oracle;
 mod outages;
 mod point_in_time;
 mod replication;
+mod shipping;
 #[path = "../support/mod.rs"]
 mod support;
 mod survival;
+mod upgrade;

@@ -1,11 +1,15 @@
-//! Tests that no client can exhaust the server's memory or CPU, or crash it with random input.
+//! Tests that no client can exhaust the server's memory or CPU, or crash it with random input, and that
+//! locks and data survive failures of nodes and storage.
 
 mod cpu_bound;
 mod expensive_statements;
 mod fuzz;
 mod large_transactions;
 mod memory;
+mod nodes;
 mod quota;
+mod storage;
+mod table_locks;
 
 use std::time::Duration;
 

@@ -24,8 +24,6 @@ mod events;
 mod followed;
 mod history;
 mod job;
-#[cfg(test)]
-mod model_check;
 mod preview;
 mod progress;
 mod receipt;

@@ -5,7 +5,7 @@
 //! and types from the sources, and the test compares them with `golden.txt`.
 //!
 //! Names in `json!` literals and in manual implementations of the two traits are not covered. The fixtures of
-//! `crates/ilmenite/tests/e2e/upgrade.rs` exercise those.
+//! `crates/ilmenite/tests/system/upgrade.rs` exercise those.
 
 mod shapes;
 

@@ -32,7 +32,7 @@ const LONG_FILES: &[(&str, usize, &str)] = &[
         "a list of independent cases",
     ),
     (
-        "crates/schema/task/tests/integration/framework.rs",
+        "crates/schema/task/tests/system/framework.rs",
         674,
         "a list of independent cases",
     ),

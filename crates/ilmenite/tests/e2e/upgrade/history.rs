@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use super::{OF_0_1_0, PAUSED, unpack};
+use super::{OF_0_1_0, PAUSED};
+use crate::support::upgrade::unpack;
 use crate::support::{Server, job, run, value, within};
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,6 @@
 //! Tests DDL jobs on one node with an embedded store.
 //!
-//! Tests that change process-wide state belong in the `failpoints` binary.
+//! Tests that change process-wide state belong in the `system` target.
 
 mod common;
 mod estimates;

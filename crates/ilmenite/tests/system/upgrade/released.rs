@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, OptsBuilder};
 
-use super::{texts, unpack};
+use crate::support::upgrade::{texts, unpack};
 use crate::support::{Server, admin_check, binary, code, job, number, output, rows, run, value};
 
 const OF_522E1820: &str = "released-522e1820.tar.zst";

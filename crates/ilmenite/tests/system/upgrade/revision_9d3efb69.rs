@@ -7,7 +7,7 @@ use super::released::{
     OF_9D3EFB69, assert_recorded_results, expected, fixture, fixture_without_data, resume, start,
     time_between_marks, uri,
 };
-use super::texts;
+use crate::support::upgrade::texts;
 use crate::support::{admin_check, number, run};
 
 #[tokio::test(flavor = "multi_thread")]

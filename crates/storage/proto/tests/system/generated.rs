@@ -58,7 +58,7 @@ fn generated_code_matches_the_proto_files() {
         let found = std::fs::read_to_string(kept.join(name)).unwrap_or_default();
         assert!(
             found == text,
-            "{name} is out of date: UPDATE_PROTO=1 cargo test -p ilmenite-proto"
+            "{name} is out of date: UPDATE_PROTO=1 cargo test -p ilmenite-proto --test system"
         );
     }
     assert_eq!(names(&kept), fresh, "files nobody generates");

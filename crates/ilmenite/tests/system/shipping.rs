@@ -13,6 +13,7 @@ use tokio::task::JoinHandle;
 
 use crate::support::hold::Hold;
 use crate::support::s3::S3;
+use crate::support::shipping::{checkpoint_ms, wait_for_checkpoint};
 use crate::support::{Server, admin_check, binary, code, job, output, rows, run, value, wait_until, within};
 
 const SLOTS: u64 = 100;
@@ -118,20 +119,6 @@ async fn prefix(conn: &mut Conn, database: &str) -> u64 {
     admin_check(conn, &format!("{database}.history")).await;
     admin_check(conn, &format!("{database}.slot")).await;
     found[0]
-}
-
-/// Returns the log checkpoint in wall-clock milliseconds. Every earlier commit has been shipped.
-async fn checkpoint_ms(conn: &mut Conn) -> u64 {
-    rows(conn, "SHOW BACKUP LOGS STATUS").await[0][6]
-        .parse::<u64>()
-        .unwrap()
-        >> 18
-}
-
-pub(crate) async fn wait_for_checkpoint(server: &Server) {
-    let now_ms = wall_ms();
-    let has_passed = || async { checkpoint_ms(&mut server.connect().await).await > now_ms };
-    wait_until(90, "the log is shipped", has_passed).await;
 }
 
 /// When an import is paused, the server discards the data that it has ingested so far, but that data remains

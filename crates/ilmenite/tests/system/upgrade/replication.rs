@@ -11,8 +11,8 @@ use super::paused_builds::assert_not_restarted;
 use super::released::{
     OF_4ED2B29B, OF_9D3EFB69, assert_recorded_results, fixture, resume, start, test_each_release,
 };
-use super::{texts, unpack};
 use crate::support::replication::{assert_same_rows, catch_up, follow};
+use crate::support::upgrade::{texts, unpack};
 use crate::support::{Server, admin_check, binary, code, job, number, output, rows, run, wait_until};
 
 /// The tables of the database `library` that both the main data directory and the migration's source have.

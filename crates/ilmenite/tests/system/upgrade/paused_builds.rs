@@ -3,7 +3,7 @@
 //! list their sorted runs in their own rows. The jobs continue as soon as the server is writable.
 
 use super::released::{contents, start};
-use super::{texts, unpack};
+use crate::support::upgrade::{texts, unpack};
 use crate::support::{Server, admin_check, code, job, number, run};
 
 const ARCHIVE: &str = "paused-builds.tar.zst";
