@@ -1,6 +1,7 @@
 //! Starts the server under test and the reference servers. Each server has a temporary directory, and both
 //! are removed on drop.
 
+mod data_template;
 mod mysqld;
 
 use std::fs::File;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use super::{START, Server, directory, free_address, spawn};
+use super::{START, Server, data_template, directory, free_address, spawn};
 use crate::client::{Client, Outcome, ServerEndpoint};
 use crate::generator::Dialect;
 
@@ -153,9 +153,10 @@ async fn launch(
     endpoint: ServerEndpoint,
     options: &[&str],
 ) -> Result<Server, String> {
+    let data = dir.path().join("data");
     let mut arguments = vec![
         "--no-defaults".to_owned(),
-        format!("--datadir={}", dir.path().join("data").display()),
+        format!("--datadir={}", data.display()),
         // The server needs a private `tmpdir`, because it deletes all temporary tables there at startup,
         // including those of other servers.
         format!("--tmpdir={}", dir.path().display()),
@@ -164,16 +165,7 @@ async fn launch(
     if rustix::process::geteuid().is_root() {
         arguments.push("--user=root".to_owned());
     }
-    let (installer, flags): (PathBuf, &[&str]) = match dialect {
-        Dialect::MariaDb => (
-            find(&["mariadb-install-db"]).ok_or("cannot find mariadb-install-db")?,
-            &["--auth-root-authentication-method=normal", "--skip-test-db"],
-        ),
-        _ => (program.to_owned(), &INITIALIZE_OPTIONS),
-    };
-    let mut install = arguments.clone();
-    install.extend(flags.iter().map(ToString::to_string));
-    output(&installer, &install).await?;
+    data_template::create(program, &data, initialize(program, dialect, &arguments)).await?;
 
     arguments.push(format!("--socket={}", socket_in(&dir).display()));
     arguments.push("--loose-mysqlx=OFF".to_owned());
@@ -194,6 +186,19 @@ async fn launch(
     };
     server.answers().await?;
     Ok(server)
+}
+
+async fn initialize(program: &Path, dialect: Dialect, arguments: &[String]) -> Result<(), String> {
+    let (installer, flags): (PathBuf, &[&str]) = match dialect {
+        Dialect::MariaDb => (
+            find(&["mariadb-install-db"]).ok_or("cannot find mariadb-install-db")?,
+            &["--auth-root-authentication-method=normal", "--skip-test-db"],
+        ),
+        _ => (program.to_owned(), &INITIALIZE_OPTIONS),
+    };
+    let mut arguments = arguments.to_vec();
+    arguments.extend(flags.iter().map(ToString::to_string));
+    output(&installer, &arguments).await.map(drop)
 }
 
 fn socket_in(dir: &TempDir) -> PathBuf {
