@@ -73,6 +73,10 @@ SLICES = [
     Slice("server", "ilmenite/"),
     Slice("libraries", ""),
     Slice(
+        "rustdoc",
+        commands=('RUSTDOCFLAGS="-D warnings" cargo doc --workspace --locked --no-deps --document-private-items',),
+    ),
+    Slice(
         "benchmarks",
         commands=("cargo test --locked -p ilmenite-bench --bin bench", '"$programs/bench" all --smoke'),
     ),
