@@ -7,6 +7,8 @@
 
 use std::{
     env::{self, VarError},
+    path::PathBuf,
+    sync::LazyLock,
     time::Duration,
 };
 
@@ -63,20 +65,27 @@ pub fn seed() -> u64 {
     seed
 }
 
-/// Creates a temporary data directory. The fast tier keeps it in memory if a large enough tmpfs is available,
-/// because creating a store, a table or an index syncs files even when commits are not synced.
+/// Returns the directory for the temporary data of tests. The fast tier uses memory if a large enough tmpfs is
+/// available, because creating a store, a table or an index syncs files even when commits are not synced.
+pub fn data_root() -> PathBuf {
+    static ROOT: LazyLock<PathBuf> = LazyLock::new(|| {
+        const MEMORY: &str = "/dev/shm";
+        let is_large = rustix::fs::statvfs(MEMORY).is_ok_and(|fs| fs.f_bavail * fs.f_frsize >= 4 << 30);
+        match by_tier(is_large, false) {
+            true => MEMORY.into(),
+            false => env::temp_dir(),
+        }
+    });
+    ROOT.clone()
+}
+
+/// Creates a temporary directory in [`data_root`].
 ///
 /// # Panics
 ///
 /// Panics if the directory cannot be created.
 pub fn data_directory() -> tempfile::TempDir {
-    const MEMORY: &str = "/dev/shm";
-    let is_large = rustix::fs::statvfs(MEMORY).is_ok_and(|fs| fs.f_bavail * fs.f_frsize >= 4 << 30);
-    let directory = match by_tier(is_large, false) {
-        true => tempfile::tempdir_in(MEMORY),
-        false => tempfile::tempdir(),
-    };
-    directory.expect("a temporary directory")
+    tempfile::tempdir_in(data_root()).expect("a temporary directory")
 }
 
 /// Asserts in the long tier that `operation` took less than `limit`.

@@ -1,5 +1,7 @@
 //! Tests that events run across a failover, and that a restored copy of a store does not run them.
 
+use ilmenite_testkit::data_directory;
+
 use crate::support::cluster::Cluster;
 use crate::support::shipping::wait_for_checkpoint;
 use crate::support::{Server, binary, output, run, value, wait_until};
@@ -40,7 +42,7 @@ async fn new_owner_takes_over_the_events_and_counts_their_failures() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_store_runs_no_events_until_the_scheduler_is_turned_on() {
-    let archive = tempfile::tempdir().expect("a temporary directory");
+    let archive = data_directory();
     let uri = format!("file://{}", archive.path().display());
     let mut server = Server::stopped(None, &["--ship-to", &uri]);
     server.restart().await;

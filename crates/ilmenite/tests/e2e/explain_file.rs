@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use ilmenite_testkit::data_directory;
 use mysql_async::prelude::Queryable;
 use serde_json::Value;
 
@@ -19,7 +20,7 @@ async fn check(server: &Server, path: &Path, args: &[&str]) -> (Option<i32>, Str
 
 #[tokio::test(flavor = "multi_thread")]
 async fn directory_is_checked_in_version_order_without_down_migrations() {
-    let (server, directory) = (Server::start().await, tempfile::tempdir().unwrap());
+    let (server, directory) = (Server::start().await, data_directory());
     let path = directory.path();
     let (code, said) = check(&server, path, &[]).await;
     assert!(code == Some(1) && said.contains("no .sql file"), "{said}");

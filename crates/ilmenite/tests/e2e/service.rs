@@ -9,6 +9,7 @@ mod startup;
 
 use std::path::Path;
 
+use ilmenite_testkit::data_directory;
 use tokio::net::UnixDatagram;
 
 use crate::support::cluster::StoreProcess;
@@ -66,7 +67,7 @@ async fn server_and_store_notify_the_service_manager() {
         &["server", "--port", "0", "--status-port", "0", "--store"][..],
         &["store", "--listen", "127.0.0.1:0", "--path"],
     ] {
-        let dir = tempfile::tempdir().expect("a temporary directory");
+        let dir = data_directory();
         let manager = UnixDatagram::bind(dir.path().join("notify")).expect("a socket");
         let receive = async || {
             let mut message = [0; 256];
@@ -97,7 +98,7 @@ async fn server_and_store_notify_the_service_manager() {
 
 #[tokio::test]
 async fn man_pages_describe_the_subcommands() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = data_directory();
     let (status, text) = ilmenite(&["man-pages", &path_in(dir.path(), "man1")]).await;
     assert_eq!(status, Some(0), "{text}");
     let page = |name: &str| std::fs::read_to_string(dir.path().join("man1").join(name)).expect(name);

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::{Child, ChildStderr, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use ilmenite_testkit::assert_time_limit;
+use ilmenite_testkit::{assert_time_limit, data_directory};
 
 use crate::support::send_signal;
 
@@ -74,7 +74,7 @@ fn terminate(child: &mut Child) -> Option<i32> {
 
 #[test]
 fn store_starts_and_exits_on_sigterm_despite_open_connections() {
-    let temp = tempfile::tempdir().expect("a directory");
+    let temp = data_directory();
     let dir = temp.path().join("data");
     for _ in 0..2 {
         let (mut child, _log, address) = start(&dir);
@@ -94,7 +94,7 @@ fn store_starts_and_exits_on_sigterm_despite_open_connections() {
 fn usage_errors_exit_with_2() {
     let bad = command().args(["--pretend-stores", "9"]).output().expect("runs");
     assert_eq!(bad.status.code(), Some(2));
-    let temp = tempfile::tempdir().expect("a directory");
+    let temp = data_directory();
     let untested = command()
         .args(["--pretend-stores", "2", "--listen", "127.0.0.1:0", "--path"])
         .arg(temp.path().join("data"))

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::process::Command;
 
 use ilmenite_oracle::Mysqld;
-use ilmenite_testkit::by_tier;
+use ilmenite_testkit::{by_tier, data_root};
 use tpchgen::generators::{
     CustomerGenerator, LineItemGenerator, NationGenerator, OrderGenerator, PartGenerator, PartSuppGenerator,
     RegionGenerator, SupplierGenerator,
@@ -47,7 +47,7 @@ struct MariaDb {
 impl MariaDb {
     async fn start(options: &[&str]) -> MariaDb {
         let program = Mysqld::find_mariadb().unwrap();
-        let server = Mysqld::start(&program, &std::env::temp_dir(), options).await;
+        let server = Mysqld::start(&program, &data_root(), options).await;
         MariaDb {
             server: server.unwrap(),
         }

@@ -7,7 +7,7 @@ use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, OptsBuilder};
 
 use crate::support::upgrade::{texts, unpack};
-use crate::support::{Server, admin_check, job, number, rows, run};
+use crate::support::{Server, admin_check, job, number, run};
 
 /// An archived data directory in format 1, the first data format. Despite the file's name, it predates
 /// release 0.1.0. See `input/README.md`.

@@ -6,6 +6,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use ilmenite_testkit::data_directory;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
@@ -32,7 +33,7 @@ impl Browser {
     /// Starts Chromium. Panics if it is not installed.
     pub(crate) async fn start() -> Browser {
         let program = required_program(&["chromium"]);
-        let dir = tempfile::tempdir().expect("a temporary directory");
+        let dir = data_directory();
         let pipe = |name: &str| {
             let path = dir.path().join(name);
             let made = Command::new("mkfifo").arg(&path).status().expect("mkfifo runs");

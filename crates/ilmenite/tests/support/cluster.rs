@@ -20,7 +20,7 @@ use ilmenite_proto::kvrpcpb::{Context, LockInfo, ScanLockRequest};
 use ilmenite_proto::metapb;
 use ilmenite_proto::pdpb::{self, pd_client::PdClient};
 use ilmenite_proto::tikvpb::tikv_client::TikvClient;
-use ilmenite_testkit::by_tier;
+use ilmenite_testkit::{by_tier, data_directory};
 use mysql_async::{Conn, Opts};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -55,7 +55,7 @@ impl StoreProcess {
         // Pick a fixed port, because clients must find the store at the same address after a restart.
         let port = reserve_port();
         let mut store = StoreProcess {
-            dir: tempfile::tempdir().expect("a temporary directory"),
+            dir: data_directory(),
             port,
             args: args.iter().map(ToString::to_string).collect(),
             child: None,
@@ -164,7 +164,7 @@ impl Cluster {
         let store = StoreProcess::start(store_args).await;
         let mut cluster = Cluster {
             nodes: Vec::new(),
-            objects: tempfile::tempdir().expect("a temporary directory"),
+            objects: data_directory(),
             store,
         };
         for _ in 0..nodes {

@@ -31,7 +31,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use ilmenite_testkit::{assert_time_limit, by_tier};
+use ilmenite_testkit::{assert_time_limit, by_tier, data_directory, data_root};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error, Opts, OptsBuilder};
 use tempfile::TempDir;
@@ -187,7 +187,7 @@ impl Server {
     pub(crate) fn stopped(store: Option<String>, args: &[&str]) -> Server {
         // Several tests open more than a thousand sockets, and they share this process.
         ilmenite_base::open_file_limit::raise_limit();
-        let dir = tempfile::tempdir().expect("a temporary directory");
+        let dir = data_directory();
         std::fs::create_dir(dir.path().join("objects")).expect("a directory for objects");
         let nowhere = SocketAddr::from(([127, 0, 0, 1], 0));
         let args = args.iter().map(ToString::to_string).collect();
@@ -320,7 +320,7 @@ impl Server {
         command
             .args(["--port", &self.port.to_string(), "--status-port", "0"])
             .arg("--secure-file-priv")
-            .arg(std::env::temp_dir())
+            .arg(data_root())
             .args(&self.args)
             .envs(&self.env);
         if let Some(dir) = &self.working_dir {
@@ -568,7 +568,7 @@ pub(crate) fn files_below(dir: &Path) -> Vec<PathBuf> {
 /// Runs `command` to completion and returns its exit code and its combined stdout and stderr. Panics after
 /// `seconds`.
 pub(crate) async fn output(mut command: Command, seconds: u64) -> (Option<i32>, String) {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = data_directory();
     let path = dir.path().join("output");
     let file = File::create(&path).expect("a file for the output");
     command

@@ -9,6 +9,7 @@ use hyper::service::service_fn;
 use hyper::{Request, StatusCode, body::Incoming};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
+use ilmenite_testkit::data_directory;
 use s3s::access::{S3Access, S3AccessContext};
 use s3s::auth::SimpleAuth;
 use s3s::dto::{GetObjectInput, Range};
@@ -104,7 +105,7 @@ impl S3 {
     }
 
     async fn serve(denied: &'static [&'static str], unreliable: bool) -> S3 {
-        let root = tempfile::tempdir().expect("a temporary directory");
+        let root = data_directory();
         std::fs::create_dir(root.path().join(BUCKET)).expect("a bucket");
         let mut builder = S3ServiceBuilder::new(s3s_fs::FileSystem::new(root.path()).expect("an S3 service"));
         let mut keys = SimpleAuth::from_single(KEY_ID, SECRET);

@@ -81,7 +81,8 @@ async fn change_behind_idle_transactions(kind: &ChangeKind, nodes: &[Server], fi
     probe(&mut client, "ADMIN CHECK TABLE t", change).await;
 }
 
-async fn all_kinds_behind_idle_transactions(nodes: &[Server]) {
+/// Runs the first of every `step` kinds.
+async fn kinds_behind_idle_transactions(nodes: &[Server], step: usize) {
     let each = |(at, kind): (usize, ChangeKind)| async move {
         within(
             600,
@@ -92,19 +93,19 @@ async fn all_kinds_behind_idle_transactions(nodes: &[Server]) {
     };
     // The long tier checks time limits, so its changes must not compete for the CPU.
     let at_once: usize = by_tier(6, 1);
-    futures::stream::iter(kinds().enumerate())
+    futures::stream::iter(kinds().step_by(step).enumerate())
         .for_each_concurrent(at_once, each)
         .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_statement_queues_behind_an_idle_transaction_on_one_node() {
-    all_kinds_behind_idle_transactions(&[Server::start().await]).await;
+    kinds_behind_idle_transactions(&[Server::start().await], 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_statement_queues_behind_an_idle_transaction_on_three_nodes() {
-    all_kinds_behind_idle_transactions(&Cluster::start(3, &[], &[]).await.nodes).await;
+    kinds_behind_idle_transactions(&Cluster::start(3, &[], &[]).await.nodes, by_tier(3, 1)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

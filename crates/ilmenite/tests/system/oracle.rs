@@ -42,7 +42,7 @@ async fn check_queries(family: ComparisonTarget, store: StoreKind, rounds: u64) 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn equivalent_queries_return_the_same_results() {
-    check_queries(ComparisonTarget::BesideItself, StoreKind::Embedded, rounds(3, 20)).await;
+    check_queries(ComparisonTarget::BesideItself, StoreKind::Embedded, rounds(2, 20)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -50,7 +50,7 @@ async fn queries_return_the_same_results_with_pushdown_on_and_off() {
     check_queries(
         ComparisonTarget::BesidePushdown,
         StoreKind::Process,
-        rounds(2, 20),
+        rounds(1, 20),
     )
     .await;
 }
@@ -78,7 +78,7 @@ async fn histories_on_the_embedded_store_match_mysql() {
 #[tokio::test]
 #[ignore = "needs MySQL"]
 async fn histories_on_a_store_process_match_mysql() {
-    check_histories(StoreKind::Process, seeds(40, rounds(2, 12))).await;
+    check_histories(StoreKind::Process, seeds(40, rounds(1, 12))).await;
 }
 
 /// Undoes random jobs and previews migration files, and compares the results with a model.
@@ -111,7 +111,7 @@ async fn stored_programs_match_mysql() {
         server: env!("CARGO_BIN_EXE_ilmenite").into(),
         store: StoreKind::Embedded,
         mysqld: Some(mysqld_program()),
-        seeds: seeds(0, rounds(8, 200)),
+        seeds: seeds(0, rounds(4, 200)),
         duration: TIME_BUDGET,
         reduce: false,
     };
@@ -175,8 +175,8 @@ async fn scripted_interleavings_on_a_store_process_are_never_silently_wrong() {
 }
 
 #[tokio::test]
-#[ignore = "needs MySQL"]
-async fn mysql_meets_the_expectations_of_the_scripted_interleavings() {
+#[ignore = "long tier: it tests only MySQL"]
+async fn long_tier_mysql_meets_the_expectations_of_the_scripted_interleavings() {
     check_scripted_interleavings(LockingSettings {
         server: None,
         store: StoreKind::Embedded,

@@ -10,6 +10,7 @@ mod statements;
 use std::collections::HashMap;
 use std::path::PathBuf;
 
+use ilmenite_testkit::data_directory;
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Row};
 use tempfile::TempDir;
@@ -25,7 +26,7 @@ struct Destination {
 
 impl Destination {
     fn new() -> Destination {
-        let dir = tempfile::tempdir().expect("a temporary directory");
+        let dir = data_directory();
         Destination {
             uri: format!("'file://{}'", dir.path().display()),
             dir,

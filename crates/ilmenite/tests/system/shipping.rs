@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use ilmenite_base::clock::wall_ms;
-use ilmenite_testkit::{by_tier, rounds, seed};
+use ilmenite_testkit::{by_tier, data_directory, rounds, seed};
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use rand::rngs::StdRng;
@@ -126,7 +126,7 @@ async fn prefix(conn: &mut Conn, database: &str) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_store_contains_the_rows_of_a_paused_and_resumed_import() {
     let count: usize = by_tier(40_000, 100_000);
-    let log = tempfile::tempdir().unwrap();
+    let log = data_directory();
     let uri = format!("file://{}", log.path().display());
     let server = Server::with_args(&["--ship-to", &uri]).await;
     let (conn, file) = (&mut server.connect().await, server.dir().join("rows.csv"));
@@ -228,7 +228,7 @@ async fn point_in_time_restore_yields_a_prefix_of_the_acknowledged_commits() {
 }
 
 async fn take_overs(count: u64, mode: &str, seed: u64) {
-    let (rng, objects) = (&mut StdRng::seed_from_u64(seed), tempfile::tempdir().unwrap());
+    let (rng, objects) = (&mut StdRng::seed_from_u64(seed), data_directory());
     let uri = format!("file://{}", objects.path().display());
     let args = [
         "--ship-to",
@@ -310,7 +310,7 @@ async fn sync_failover_loses_no_acknowledged_commit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_store_does_not_resume_a_backup_that_was_in_progress() {
-    let objects = tempfile::tempdir().unwrap();
+    let objects = data_directory();
     let [log, place] = ["log", "backup"].map(|name| format!("file://{}/{name}", objects.path().display()));
     let server = Server::with_args(&["--ship-to", &log]).await;
     let (mut conn, mut backing) = (server.connect().await, server.connect().await);

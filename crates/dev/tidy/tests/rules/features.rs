@@ -14,7 +14,8 @@ fn feature_sets(selection: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn testing_one_crate_enables_the_same_features_as_testing_the_workspace() {
+#[ignore = "long tier: it runs Cargo once for each crate"]
+fn long_tier_testing_one_crate_enables_the_same_features_as_testing_the_workspace() {
     let workspace = feature_sets("--workspace");
     assert!(
         workspace.len() > 100,

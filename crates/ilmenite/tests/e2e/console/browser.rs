@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use ilmenite_testkit::by_tier;
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use serde_json::json;
@@ -79,8 +80,8 @@ async fn inspect(browser: &mut Browser, name: &str) {
             let media = json!({ "features": [{ "name": "prefers-color-scheme", "value": scheme }] });
             browser.call("Emulation.setEmulatedMedia", media).await;
             // The accessibility checker axe-core is slow, so it runs on only two of the six combinations of
-            // screen width and colour scheme.
-            if matches!((width, scheme), (360, "dark") | (1280, "light")) {
+            // screen width and colour scheme, and on one in the fast tier.
+            if (width, scheme) == (360, "dark") || by_tier(false, (width, scheme) == (1280, "light")) {
                 assert_eq!(
                     browser.evaluate(AXE).await,
                     json!([]),

@@ -1,10 +1,12 @@
 //! Runs the demo on a small table.
 
+use ilmenite_testkit::data_directory;
+
 use super::{COLUMNS, assert_fits_terminal, ilmenite};
 
 #[tokio::test]
 async fn demo_succeeds_and_fits_the_terminal() {
-    let temporary = tempfile::tempdir().expect("a temporary directory");
+    let temporary = data_directory();
     // Use a directory path that is too long for one line, to check that the demo's output stays within its
     // width when it prints the path.
     let dir = temporary.path().join("d".repeat(COLUMNS));

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
+use ilmenite_testkit::data_directory;
+
 use super::cli::help;
 use super::page::repository;
 use super::system_tables::system_tables;
@@ -80,7 +82,7 @@ async fn subcommands_and_flags_are_still_accepted() {
 
 #[tokio::test]
 async fn configuration_keys_are_still_accepted() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = data_directory();
     let path = dir.path().join("ilmenite.toml");
     let is_known = async |subcommand: &str, key: &str| {
         // No setting accepts an array, so the process always exits with an error. The error's text shows

@@ -1,11 +1,13 @@
 //! Tests the connection options of the client subcommands.
 
+use ilmenite_testkit::data_directory;
+
 use super::write_certificate;
 use crate::support::{Server, binary, output, run};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn client_subcommands_connect_through_the_socket_and_with_tls() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = data_directory();
     let (certificate, key) = write_certificate(dir.path(), "server", "127.0.0.1");
     let (client, _) = write_certificate(dir.path(), "client", "client");
     write_certificate(dir.path(), "other", "127.0.0.1");

@@ -2,6 +2,8 @@
 
 use std::fs::File;
 
+use ilmenite_testkit::data_directory;
+
 use super::{ilmenite, path_in, write_certificate};
 use crate::support::{Server, run, wait_until};
 
@@ -15,7 +17,7 @@ async fn hang_up(server: &Server, message: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sighup_reloads_the_log_level_and_survives_an_invalid_file() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = data_directory();
     let config = path_in(dir.path(), "server.toml");
     let configure = |text: &str| std::fs::write(&config, text).expect("the file is writable");
     configure("log-level = 'info,audit=off'");
@@ -41,7 +43,7 @@ async fn sighup_reloads_the_log_level_and_survives_an_invalid_file() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sighup_reloads_certificates_that_look_unchanged() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = data_directory();
     // With a constant length and modification time, the server cannot notice the replacement by itself.
     let replace = || {
         let (certificate, key) = write_certificate(dir.path(), "server", "127.0.0.1");

@@ -3,6 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use ilmenite_testkit::data_directory;
 use mysql_async::{Conn, OptsBuilder};
 use tokio::io::AsyncWriteExt;
 
@@ -19,7 +20,7 @@ async fn log_in(socket: &str, user: &str, password: &str) -> Result<Conn, String
 
 #[tokio::test(flavor = "multi_thread")]
 async fn socket_is_localhost_and_a_secure_transport() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = data_directory();
     let socket = path_in(dir.path(), "socket");
     let server = Server::with_args(&["--socket", &socket]).await;
     let mode = std::fs::metadata(&socket)
@@ -55,7 +56,7 @@ async fn socket_is_localhost_and_a_secure_transport() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn statement_ends_when_its_client_leaves_the_socket() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = data_directory();
     let socket = path_in(dir.path(), "socket");
     let server = Server::with_args(&["--socket", &socket]).await;
     let mut client = tokio::net::UnixStream::connect(&socket)
@@ -78,7 +79,7 @@ async fn statement_ends_when_its_client_leaves_the_socket() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_socket_of_a_crashed_server_is_replaced() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = data_directory();
     let (socket, letter) = (path_in(dir.path(), "socket"), path_in(dir.path(), "letter"));
     let mut server = Server::with_args(&["--socket", &socket]).await;
     std::fs::write(&letter, "dear").expect("the file is writable");

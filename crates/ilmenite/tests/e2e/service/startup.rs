@@ -2,12 +2,14 @@
 
 use std::net::TcpListener;
 
+use ilmenite_testkit::data_directory;
+
 use super::{ilmenite, path_in};
 use crate::support::{Server, binary, output, run, value};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_start_creates_no_data_directory() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = data_directory();
     std::fs::write(dir.path().join("bad.sql"), "CREATE DATABASE d; SELEC").expect("the file is writable");
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let used = listener.local_addr().expect("an address").port();
@@ -113,7 +115,7 @@ async fn failed_start_keeps_an_existing_data_directory() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sizes_and_durations_take_units_in_flags_and_in_the_file() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = data_directory();
     let config = path_in(dir.path(), "server.toml");
     let settings = format!(
         "memory-limit = '1.5GiB'\ncache-bytes = 33554432\n[shipping]\nship-to = 'file://{}'\n\
@@ -170,7 +172,7 @@ store | testing = true; pretend-stores = 9 | 9 is not in 1..=3";
 
 #[tokio::test]
 async fn mistake_in_the_file_exits_with_2_before_anything_is_created() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = data_directory();
     for case in MISTAKES.lines() {
         let parts: Vec<&str> = case.split(" | ").collect();
         std::fs::write(dir.path().join("c.toml"), parts[1].replace("; ", "\n"))
@@ -190,7 +192,7 @@ async fn mistake_in_the_file_exits_with_2_before_anything_is_created() {
 
 #[tokio::test]
 async fn client_names_the_cause_of_a_failed_connection_once() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = data_directory();
     let socket = path_in(dir.path(), "none.sock");
     let (_, text) = ilmenite(&["jobs", "--socket", &socket]).await;
     assert!(

@@ -5,7 +5,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use ilmenite_testkit::assert_time_limit;
+use ilmenite_testkit::{assert_time_limit, data_directory};
 use mysql_async::{Conn, Opts};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -398,7 +398,7 @@ async fn fuzzed_handshakes_never_authenticate() {
 /// `--init-file` restores access when no administrator can log in.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_init_file_lets_administrators_back_in() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = data_directory();
     let (config, init) = (dir.path().join("config.toml"), dir.path().join("init.sql"));
     std::fs::write(&config, "").expect("written");
     let config_arg = config.display().to_string();

@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::path::Path;
 
+use ilmenite_testkit::data_directory;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use rustls::ClientConnection;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -64,7 +65,7 @@ fn log_in(server: &Server, user: &str, mut client: ClientConnection) -> (u8, Vec
 /// Checks that an account's REQUIRE SSL, X509, SUBJECT and ISSUER clauses are enforced.
 #[tokio::test(flavor = "multi_thread")]
 async fn accounts_can_demand_tls_and_certificates() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = data_directory();
     let ca = dir.path().join("ca.pem");
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     std::fs::write(&ca, &ours.pem).expect("written");
@@ -118,7 +119,7 @@ fn write_pair(dir: &Path, name: &str) -> Vec<u8> {
 /// certificate if the new one is invalid.
 #[tokio::test(flavor = "multi_thread")]
 async fn certificates_are_replaced_without_a_restart() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = data_directory();
     let first = write_pair(dir.path(), "first");
     let path = |name: &str| dir.path().join(name).display().to_string();
     let args = ["--tls-cert", &path("cert.pem"), "--tls-key", &path("key.pem")];
@@ -151,7 +152,7 @@ fn write_members(dir: &Path, authority: &Authority) {
 /// replaced, both client and server use the new files for new connections.
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_tls_rejects_clients_without_a_trusted_certificate() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = data_directory();
     write_members(dir.path(), &Authority::new("first"));
     let flag = |what| {
         let file = dir.path().join(format!("{what}.pem"));

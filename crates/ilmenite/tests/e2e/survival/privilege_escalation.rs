@@ -1,6 +1,7 @@
 //! Regression tests for privilege escalation and information leaks. MySQL 8.0 rejects these statements too,
 //! where it supports them.
 
+use ilmenite_testkit::data_directory;
 use mysql_async::prelude::Queryable;
 
 use crate::support::{Server, connect_as, refused, rows, run, wait_until};
@@ -192,7 +193,7 @@ async fn job_list_hides_other_users_values_and_statements() {
 async fn file_and_restore_privileges_do_not_allow_escalation() {
     let server = Server::start().await;
     let mut root = server.connect().await;
-    let backup = tempfile::tempdir().expect("a directory");
+    let backup = data_directory();
     let backup = format!("'file://{}'", backup.path().display());
     for text in [
         "CREATE DATABASE mine",

@@ -1,5 +1,6 @@
 //! Tests accounts and privileges.
 
+use ilmenite_testkit::data_directory;
 use mysql_async::prelude::Queryable;
 
 use crate::support::cluster::StoreProcess;
@@ -136,7 +137,7 @@ async fn unconditional_update_and_delete_need_no_select_privilege() {
 /// `--init-file` can create accounts even if root no longer exists.
 #[tokio::test(flavor = "multi_thread")]
 async fn init_file_works_without_an_existing_account() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = data_directory();
     let init = dir.path().join("init.sql");
     std::fs::write(&init, "DO 1").expect("written");
     let mut server = Server::with_args(&["--init-file", &init.display().to_string()]).await;

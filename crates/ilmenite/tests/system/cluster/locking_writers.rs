@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::StreamExt;
+use ilmenite_testkit::data_directory;
 
 use super::*;
 use crate::support::{compaction, value};
@@ -295,7 +296,7 @@ async fn every_kind_of_job_keeps_all_values_under_locking_writers() {
     let rounds = rounds(1, 1);
     within(600 * rounds, "the rounds", async {
         let (cluster, mut conn) = start(2).await;
-        let backups = tempfile::tempdir().expect("a temporary directory");
+        let backups = data_directory();
         let seed = seed();
         let jobs = (0..rounds).flat_map(|_| &KINDS).zip(0..);
         let jobs = jobs.map(|(kind, number)| run_job(&cluster, kind, number, seed, backups.path()));

@@ -2,6 +2,8 @@
 
 use std::process::Stdio;
 
+use ilmenite_testkit::data_directory;
+
 use super::*;
 
 const VECTOR: &str = "CONCAT('[', RAND(), ',', RAND(), ',', RAND(), ']')";
@@ -46,7 +48,7 @@ async fn assert_searchable(conn: &mut Conn) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs MinIO"]
 async fn both_kinds_are_built_on_three_nodes_through_minio() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = data_directory();
     std::fs::create_dir_all(directory.path().join("data/sort")).unwrap();
     let address = std::net::TcpListener::bind("127.0.0.1:0")
         .unwrap()
@@ -114,7 +116,7 @@ async fn both_kinds_are_built_on_three_nodes_through_minio() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_index_trains_itself_and_its_model_is_restored_with_a_backup() {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = data_directory();
     let place = directory.path().to_str().unwrap();
     let (first, mut second) = tokio::join!(Server::start(), Server::start());
     let conn = &mut first.connect().await;

@@ -1,5 +1,7 @@
 //! Tests `ilmenite worker`: processes that join a cluster, run its subtasks, and leave or die at any time.
 
+use ilmenite_testkit::data_directory;
+
 use super::*;
 use crate::support::cluster::StoreProcess;
 use crate::support::http::{self, ConsoleClient};
@@ -251,10 +253,7 @@ async fn a_worker_serves_only_monitoring_routes_and_leaves_when_idle() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_worker_refuses_an_embedded_or_empty_store() {
-    let (store, dir) = (
-        StoreProcess::start(&[]).await,
-        tempfile::tempdir().expect("a directory"),
-    );
+    let (store, dir) = (StoreProcess::start(&[]).await, data_directory());
     let url = store.url();
     for (args, code, message) in [
         (&[][..], 2, "needs --store"),

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use ilmenite_testkit::data_directory;
+
 use super::fixture::{PASSWORD, ServerPair, run_all};
 use crate::support::cluster::{Cluster, lease_arg};
 use crate::support::replication::{assert_same_rows, catch_up, replica_status, start_source};
@@ -68,7 +70,7 @@ fn occurs_below(directory: &Path, text: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn password_is_not_stored_in_clear_and_a_standby_asks_for_it() {
-    let archive = tempfile::tempdir().unwrap();
+    let archive = data_directory();
     let uri = format!("file://{}", archive.path().display());
     let shipping = ["--ship-to", &uri, "--ship", "sync"];
     let (source, mut leader) = tokio::join!(source_with_account(), Server::with_args(&shipping));

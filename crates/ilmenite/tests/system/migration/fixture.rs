@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use ilmenite_oracle::Mysqld;
+use ilmenite_testkit::data_root;
 use mysql_async::{Conn, OptsBuilder};
 
 use crate::support::{Server, binary, mysqld_program, output, reserve_port, run};
@@ -30,7 +31,7 @@ impl ServerPair {
     /// Starts both servers. `mysql_options` override the defaults, which include GTIDs.
     pub(super) async fn start(mysql_options: &[&str]) -> ServerPair {
         let options = [&MYSQL_OPTIONS, mysql_options].concat();
-        let mysql = Mysqld::start(&mysqld_program(), &std::env::temp_dir(), &options)
+        let mysql = Mysqld::start(&mysqld_program(), &data_root(), &options)
             .await
             .unwrap();
         let mut ilmenite = Server::stopped(None, &["--log-bin"]);

@@ -12,7 +12,7 @@ async fn clients_read_the_same_from_both_servers_throughout_random_migrations() 
     let settings = MigrationSettings {
         server: env!("CARGO_BIN_EXE_ilmenite").into(),
         source: mysqld_program(),
-        seeds: first..first + by_tier(3, 60),
+        seeds: first..first + by_tier(1, 60),
         verbose: false,
     };
     let failures = ilmenite_oracle::migrations(settings).await.unwrap();

@@ -1,6 +1,7 @@
 //! Tests cut-overs and fall-backs.
 
 use ilmenite_oracle::Mysqld;
+use ilmenite_testkit::data_root;
 use mysql_async::{Conn, OptsBuilder};
 
 use super::fixture::{PASSWORD, ServerPair};
@@ -174,7 +175,7 @@ async fn switches_check_settings_filters_data_events_and_definers() {
 async fn cut_over_after_a_failover_closes_the_new_primary_for_every_account() {
     let mut pair = ServerPair::start(&[]).await;
     let options = ["--gtid-mode=ON", "--enforce-gtid-consistency=ON", "--server-id=7"];
-    let successor = Mysqld::start(&crate::support::mysqld_program(), &std::env::temp_dir(), &options)
+    let successor = Mysqld::start(&crate::support::mysqld_program(), &data_root(), &options)
         .await
         .unwrap();
     let (first, port) = (&mut pair.connect_mysql().await, successor.port());

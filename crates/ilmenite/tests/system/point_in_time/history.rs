@@ -239,13 +239,13 @@ async fn every_snapshot_is_restored_on_a_new_embedded_store() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn random_snapshots_are_restored_on_a_new_cluster() {
+#[ignore = "long tier: the fast tier restores the same history on the embedded store"]
+async fn long_tier_random_snapshots_are_restored_on_a_new_cluster() {
     let (destination, mut rng) = (Destination::new(), StdRng::seed_from_u64(seed()));
     let lost = Cluster::start(2, &[], &["--log-bin"]).await;
     let mut snapshots = record(&lost.nodes, &destination, &mut rng).await;
     drop(lost);
     snapshots.shuffle(&mut rng);
-    snapshots.truncate(by_tier(10, usize::MAX));
     let new = Cluster::start(1, &[], &["--log-bin"]).await;
     assert_restored(&new.nodes[0], &destination, &snapshots).await;
 }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use ilmenite_testkit::data_directory;
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Opts};
 use tokio::task::JoinHandle;
@@ -402,7 +403,7 @@ async fn copy_without_replication_resumes_with_a_new_snapshot() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_store_does_not_continue_a_migration() {
-    let archive = tempfile::tempdir().unwrap();
+    let archive = data_directory();
     let uri = format!("file://{}", archive.path().display());
     let shipping = ["--ship-to", &uri, "--ship", "sync"];
     let (source, mut target) = tokio::join!(start_source(&[]), Server::with_args(&shipping));

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use ilmenite_testkit::data_directory;
 use mysql_async::Conn;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
@@ -294,7 +295,7 @@ fn authority(directory: &Path, name: &str) -> (Issuer<'static, KeyPair>, String)
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_source_is_verified_and_its_password_is_never_shown() {
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = data_directory();
     let ((issuer, ca), (_, other_ca)) = (
         authority(directory.path(), "ca"),
         authority(directory.path(), "other"),

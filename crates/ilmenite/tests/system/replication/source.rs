@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ilmenite_oracle::Mysqld;
-use ilmenite_testkit::{by_tier, rounds};
+use ilmenite_testkit::{by_tier, data_directory, data_root, rounds};
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 
@@ -176,7 +176,7 @@ async fn replica_ends_up_equal_after_moved_keys_cascades_and_rewrites() {
 #[ignore = "needs MySQL"]
 async fn mysql_ends_up_equal_after_moved_keys_cascades_and_rewrites() {
     let options = ["--gtid-mode=ON", "--enforce-gtid-consistency=ON"];
-    let mysql = Mysqld::start(&mysqld_program(), &std::env::temp_dir(), &options)
+    let mysql = Mysqld::start(&mysqld_program(), &data_root(), &options)
         .await
         .unwrap();
     let url = format!("mysql://root@127.0.0.1:{}?prefer_socket=false", mysql.port());
@@ -265,7 +265,7 @@ async fn owner_without_the_flag_continues_the_log_after_a_failover() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn standby_continues_the_log_and_a_restored_store_starts_a_new_one() {
-    let archive = tempfile::tempdir().unwrap();
+    let archive = data_directory();
     let uri = format!("file://{}", archive.path().display());
     let mut leader = start_source(&["--ship-to", &uri]).await;
     let conn = &mut leader.connect().await;

@@ -1,5 +1,6 @@
 //! Tests that geometry and VECTOR values keep their bytes in the protocol, the binary log, files and backups.
 
+use ilmenite_testkit::data_directory;
 use mysql_async::Conn;
 use mysql_async::consts::ColumnType;
 use mysql_async::prelude::Queryable;
@@ -76,7 +77,7 @@ async fn values_survive_prepared_statements_export_and_backup() {
         .unwrap();
     assert_eq!(contents(conn, "places").await, expected);
 
-    let dir = tempfile::tempdir().unwrap();
+    let dir = data_directory();
     let uri = format!("file://{}", dir.path().display());
     for format in ["csv", "sql", "parquet"] {
         let table = format!("from_{format}");

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
 use ilmenite_store::{Check, CommitOptions, StoreRef, run_txn};
+use ilmenite_testkit::data_directory;
 
 use super::paused_builds::assert_not_restarted;
 use super::released::{
@@ -117,7 +118,7 @@ async fn set_source_port(target: &Server, port: u16) {
 
 /// Starts the migration's source, and the target that was stopped in `state`.
 async fn start_migration(archive: &str, state: &str) -> (Server, Server) {
-    let unpacked = tempfile::tempdir().expect("a temporary directory");
+    let unpacked = data_directory();
     unpack(archive, unpacked.path());
     let [mut source, mut target] = ["source", state].map(|name| {
         let mut server = Server::stopped(None, &["--log-bin"]);
