@@ -74,11 +74,12 @@ fn settable_variables_are_read_by_code_or_marked_as_ignored() {
         "gtid_mode",
     ];
     let sources = sources();
+    let quoted: std::collections::HashSet<&str> = sources.split('"').collect();
     for def in VARIABLES
         .iter()
         .filter(|def| !def.read_only && def.alias_of.is_none())
     {
-        let read = sources.contains(&format!("\"{}\"", def.name)) && !overridden.contains(&def.name);
+        let read = quoted.contains(def.name) && !overridden.contains(&def.name);
         assert_eq!(
             read,
             def.effect == VariableEffect::Done,
