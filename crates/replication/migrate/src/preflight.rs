@@ -5,7 +5,7 @@ use ilmenite_error::Result;
 use crate::context::JobContext;
 use crate::job::{Finding, Severity};
 use crate::source_server::Flavor;
-use crate::{accounts, check, settings, switch};
+use crate::{accounts, check, prepared_xa, settings, switch};
 
 /// Returns the problems of the copy, and those that a later cut-over would have.
 pub(crate) async fn run(job: &JobContext) -> Result<Vec<Finding>> {
@@ -25,6 +25,7 @@ pub(crate) async fn run(job: &JobContext) -> Result<Vec<Finding>> {
             false => format!("{change}; set it here before you move the application"),
         });
     }
+    prepared_xa::check(job, &mut source, &mut findings).await?;
     drop(source);
     if matches!(job.source.flavor, Flavor::MySql | Flavor::MariaDb)
         && &*job.services.globals.get("ilmenite_explain_style") != "mysql"

@@ -9,7 +9,8 @@ use ilmenite_error::Result;
 use mysql_async::Conn;
 use tokio::time::Instant;
 
-use crate::job::is_about_object;
+use crate::context::JobContext;
+use crate::findings::{Findings, unless_refused};
 use crate::run::Run;
 use crate::source_server::{Flavor, cell, query};
 
@@ -21,19 +22,46 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The format, the length of the global part, and the bytes of an XID.
 type Xid = (String, String, Option<Vec<u8>>);
 
+/// Warns if the source's applications use XA.
+pub(crate) async fn check(job: &JobContext, source: &mut Conn, findings: &mut Findings) -> Result<()> {
+    if !has_xa(job) {
+        return Ok(());
+    }
+    let prepared = unless_refused(list(source).await)?;
+    let counter = unless_refused(query(source, "SHOW GLOBAL STATUS LIKE 'Com_xa_prepare'").await)?;
+    let has_prepared = counter.iter().flatten().any(|row| cell(row, 1) != "0");
+    if !has_prepared && prepared.as_ref().is_none_or(Vec::is_empty) {
+        return Ok(());
+    }
+    findings.warning("the source's applications use XA transactions, which Ilmenite refuses (error 1235)");
+    match prepared {
+        _ if !job.request.follow => {}
+        None => findings.warning(
+            "the migration stops if an XA transaction that is prepared at its start commits later; grant \
+             XA_RECOVER_ADMIN to the source account, so that the copy can wait for such transactions",
+        ),
+        Some(prepared) if prepared.is_empty() => {}
+        Some(_) => findings.warning(format!(
+            "XA RECOVER lists prepared transactions on the source; end them within {} seconds of the start, \
+             because a later commit stops the migration",
+            MAX_WAIT.as_secs()
+        )),
+    }
+    Ok(())
+}
+
+fn has_xa(job: &JobContext) -> bool {
+    matches!(job.source.flavor, Flavor::MySql | Flavor::MariaDb)
+}
+
 /// Waits until the transactions that are prepared now have ended, but not for later ones.
 pub(crate) async fn wait(run: &Run) -> Result<()> {
-    if run.context.source.flavor == Flavor::Ilmenite {
+    if !has_xa(&run.context) {
         return Ok(());
     }
     let mut conn = run.context.source.connect().await?;
-    let mut pending = match list(&mut conn).await {
-        Err(error) if is_about_object(&error) => {
-            tracing::warn!(%error, "cannot wait for the source's prepared XA transactions");
-            return Ok(());
-        }
-        listed => listed?,
-    };
+    // `check` has warned if the account may not list them.
+    let mut pending = unless_refused(list(&mut conn).await)?.unwrap_or_default();
     if !pending.is_empty() {
         run.report("waiting for the XA transactions that are prepared on the source")
             .await?;
@@ -41,11 +69,12 @@ pub(crate) async fn wait(run: &Run) -> Result<()> {
     let deadline = Instant::now() + MAX_WAIT;
     while !pending.is_empty() {
         if Instant::now() > deadline {
-            tracing::warn!(
-                count = pending.len(),
-                "XA transactions are still prepared on the source; the migration will stop if one commits"
+            let mut findings = Findings::default();
+            findings.warning(
+                "the copy began while XA RECOVER still listed older transactions on the source; the migration \
+                 stops if one of them commits",
             );
-            break;
+            return run.update(|job| job.findings.extend(findings.0)).await;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
         let prepared = list(&mut conn).await?;

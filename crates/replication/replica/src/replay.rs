@@ -527,8 +527,10 @@ impl Pass<'_> {
             if scope.precedes_copy() || scope.is_repeated() {
                 return Ok(());
             }
-            let message =
-                format!("the XA transaction {xid} was prepared before the replica's starting position");
+            let message = format!(
+                "the XA transaction {xid} was prepared before the replica's starting position, so its rows \
+                 are unknown; drop the followed databases here and copy them again"
+            );
             return Err(permanent(UNKNOWN_XID, message));
         };
         let mut reader = PreparedReader::new(xid, chunks);

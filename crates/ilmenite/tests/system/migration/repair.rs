@@ -194,6 +194,12 @@ async fn xa_transaction_that_is_prepared_at_the_start_delays_the_copy() {
         ],
     )
     .await;
+    run(old, "REVOKE XA_RECOVER_ADMIN ON *.* FROM mover").await;
+    let found = pair.migrate(&["--check", "--follow", "shop"], 0).await;
+    assert!(found.contains("grant XA_RECOVER_ADMIN"), "{found}");
+    run(old, "GRANT XA_RECOVER_ADMIN ON *.* TO mover").await;
+    let found = pair.migrate(&["--check", "--follow", "shop"], 0).await;
+    assert!(found.contains("lists prepared transactions"), "{found}");
     let start = format!(
         "ADMIN CREATE MIGRATION FROM '{}' DATABASES shop WITH follow",
         pair.url
