@@ -42,6 +42,8 @@ SLICES = [
         ("cargo test --locked -p ilmenite-interop --test tikv_client",),
     ),
     Slice("sql", "frontend/"),
+    Slice("blocking", modules("change_kinds::no_statement_queues.*one_node")),
+    Slice("cluster-blocking", modules("change_kinds::no_statement_queues")),
     Slice("jobs", modules("change_kinds", "empty_table_index", "interrupt", "jobs", "kill", "online", "partitioning")),
     Slice("cluster-jobs", modules("cluster::(?!isolation|large_|pushdown)", "outages")),
     Slice("cluster-sql", modules("cluster")),
@@ -61,6 +63,7 @@ SLICES = [
     Slice("migration", modules("migration", "take_over")),
     Slice("histories", modules("oracle::.*histories")),
     Slice("locking", modules("oracle::.*(interleavings|lock_)")),
+    Slice("programs", modules("oracle::.*(stored_programs|syntax)")),
     Slice(
         "queries",
         modules("oracle"),
