@@ -84,6 +84,19 @@ struct Reversal {
 
 impl Reversal {
     fn columns(&mut self, old: &Table, new: &Table, table: &mut Table, moved: &[Id]) -> Refusable {
+        // An undo can find its columns already in place. It then has no move that a later undo could reverse.
+        let shared = |table: &Table, other: &Table| {
+            Vec::from_iter(
+                column_ids(table)
+                    .into_iter()
+                    .filter(|id| other.column(*id).is_some()),
+            )
+        };
+        let moved = if shared(old, new) == shared(new, old) {
+            &[]
+        } else {
+            moved
+        };
         for column in &new.columns {
             match (
                 old.column(column.id),
