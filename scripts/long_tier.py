@@ -136,9 +136,12 @@ def run_slice(part: Slice, binaries: list[Binary], environment: dict[str, str]) 
     for binary in binaries:
         tests = [test for test in binary.tests if slice_of(f"{binary.label} {test}") is part]
         # The tests run one at a time, because this tier checks time limits.
-        options = ["--include-ignored", "--test-threads=1", "--exact"]
+        options = ["--include-ignored", "--test-threads=1"]
+        # The harness of the SQL scripts accepts only one name.
+        if len(tests) < len(binary.tests):
+            options += ["--exact", *tests]
         if tests:
-            steps.append((binary.label, ["scripts/timed-tests", "--locked", *binary.selection, "--", *options, *tests]))
+            steps.append((binary.label, ["scripts/timed-tests", "--locked", *binary.selection, "--", *options]))
     if part.tests is not None and not steps:
         return ["its pattern matches no test"]
     steps += [(command, ["bash", "-c", command]) for command in part.commands]
