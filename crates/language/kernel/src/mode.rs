@@ -30,7 +30,7 @@ impl SqlMode {
     pub const HIGH_NOT_PRECEDENCE: u64 = 1 << 29;
     pub const NO_ENGINE_SUBSTITUTION: u64 = 1 << 30;
     pub(crate) const PAD_CHAR_TO_FULL_LENGTH: u64 = 1 << 31;
-    pub(crate) const TIME_TRUNCATE_FRACTIONAL: u64 = 1 << 32;
+    pub const TIME_TRUNCATE_FRACTIONAL: u64 = 1 << 32;
 
     const NAMES: &'static [(&'static str, u64)] = &[
         ("REAL_AS_FLOAT", Self::REAL_AS_FLOAT),

@@ -133,14 +133,15 @@ fn one_action(c: &mut Cursor, actions: &mut Vec<AlterAction>, online: &mut Onlin
         AlterAction::ConvertCharset(CharsetOptions { charset, collate })
     } else if c.word("FORCE") {
         AlterAction::Nothing
-    } else if let Some(clause) = [
-        "DISABLE KEYS",
-        "ENABLE KEYS",
-        "WITH VALIDATION",
-        "WITHOUT VALIDATION",
-    ]
-    .into_iter()
-    .find(|clause| c.words(&clause.split(' ').collect::<Vec<_>>()))
+    } else if c.words(&["WITH", "VALIDATION"]) {
+        online.validates = true;
+        AlterAction::Nothing
+    } else if c.words(&["WITHOUT", "VALIDATION"]) {
+        online.validates = false;
+        AlterAction::Nothing
+    } else if let Some(clause) = ["DISABLE KEYS", "ENABLE KEYS"]
+        .into_iter()
+        .find(|clause| c.words(&clause.split(' ').collect::<Vec<_>>()))
     {
         c.ignore(clause);
         AlterAction::Nothing

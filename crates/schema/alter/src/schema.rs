@@ -54,6 +54,7 @@ pub use row_keys::{
 };
 pub use sequence::define_sequence;
 pub use subjob::SubJob;
+pub use type_change::set_conversion_rules;
 pub use uncluster::leaves_clustered_key;
 pub use undo::{
     ObjectDefinition, PartitionExchange, PartitioningChange, ReversibleChange, TableChange, UndoPlan,

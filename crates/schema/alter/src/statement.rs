@@ -546,6 +546,8 @@ pub struct JobSettings {
     pub foreign_key_checks: bool,
     /// The session's time zone, under a name that has the same meaning on every node.
     pub time_zone: String,
+    /// Whether the session's SQL mode has TIME_TRUNCATE_FRACTIONAL.
+    pub truncates_fractions: bool,
     /// Whether a change that scans or writes rows stays invisible until `ADMIN COMPLETE DDL JOBS`
     /// (`ilmenite_ddl_postpone_publish`).
     pub postpones: bool,
@@ -585,6 +587,7 @@ impl Default for JobSettings {
             by_administrator: false,
             foreign_key_checks: true,
             time_zone: "+00:00".into(),
+            truncates_fractions: false,
             postpones: false,
             announces: false,
             window: String::new(),

@@ -35,7 +35,7 @@ pub use foreign_key::{
     ForeignKey, ForeignKeyBackReference, ForeignKeyTarget, ForeignKeys, KeyPath, ReferentialAction,
 };
 pub use fulltext::{FulltextInfo, FulltextParser, StopwordList};
-pub use generated::{GeneratedColumnInfo, GoSetMember};
+pub use generated::{GeneratedColumnInfo, GoSetMember, PendingColumnRules};
 pub use generated_key::GENERATED_KEY_COLUMN;
 pub use global_index::GlobalIndexInfo;
 pub use handle_key::HandleKeyOptions;

@@ -269,6 +269,9 @@ pub struct Job {
     /// The name of the submitting session's time zone.
     #[serde(default = "utc")]
     pub time_zone: String,
+    /// Whether conversions cut off excess fractional seconds instead of rounding.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub truncates_fractions: bool,
     /// The number of key ranges that the job has scheduled for deletion so far.
     #[serde(default)]
     pub delete_ranges: u32,
@@ -409,6 +412,7 @@ impl Job {
             receipt: None,
             loose_foreign_keys: !settings.foreign_key_checks,
             time_zone: settings.time_zone.clone(),
+            truncates_fractions: settings.truncates_fractions,
             delete_ranges: 0,
             removed_partitions: Vec::new(),
             is_outcome_ready: false,

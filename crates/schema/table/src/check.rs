@@ -2,6 +2,7 @@
 //! uses bounded memory.
 
 mod digests;
+mod domains;
 mod mismatch_search;
 mod partition_placement;
 mod values;
@@ -87,13 +88,14 @@ pub struct IndexMismatch {
 ///
 /// Verifies that each row is in the correct partition, and compares the rows in both directions with every
 /// public index and every index retained for undo. Then validates the rows' values. The first problem is
-/// returned as `Inconsistent` (error 8223).
+/// returned as `Inconsistent` (error 8223). The result is a warning if a virtual column's value is clipped.
+/// `table` must be the definition at `ts`.
 pub fn check_table_at<'a>(
     store: &'a StoreRef,
     table: &'a TableInfo,
     ts: Timestamp,
     cancel: &'a CancellationToken,
-) -> BoxFuture<'a, Result<()>> {
+) -> BoxFuture<'a, Result<Option<String>>> {
     Box::pin(async move {
         for definition in table
             .partition

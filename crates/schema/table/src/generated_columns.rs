@@ -12,9 +12,11 @@ mod new_members;
 mod row_extender;
 mod table_expr;
 
+use std::sync::atomic::Ordering;
+
 use ilmenite_catalog::{ColumnInfo, SchemaState, TableInfo};
 use ilmenite_error::code;
-use ilmenite_expr::{EvalContext, Expr, Op, convert_for_column};
+use ilmenite_expr::{EvalContext, Expr, Op, SqlMode, StatementFacts, convert_for_column};
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 use jiff::tz::TimeZone;
 
@@ -55,6 +57,36 @@ struct CompiledGeneratedColumn {
     replaced_state: Option<SchemaState>,
     /// The name of the expression index that this hidden column belongs to.
     index: Option<String>,
+    /// The context that replaces the caller's, if the conversion truncates fractional seconds.
+    truncating_context: Option<TruncatingContext>,
+    /// Whether a text must name a member of the ENUM or SET type, and cannot stand for a position.
+    requires_member_names: bool,
+}
+
+/// A strict evaluation context with the SQL mode TIME_TRUNCATE_FRACTIONAL.
+#[derive(Clone)]
+struct TruncatingContext(EvalContext);
+
+impl TruncatingContext {
+    fn new() -> Self {
+        TruncatingContext(EvalContext::new(StatementFacts {
+            writes: true,
+            sql_mode: SqlMode(SqlMode::default().0 | SqlMode::TIME_TRUNCATE_FRACTIONAL),
+            ..StatementFacts::default()
+        }))
+    }
+
+    /// Returns the context, with the row number of `caller` for error messages.
+    fn for_row_of(&self, caller: &EvalContext) -> &EvalContext {
+        self.0.row_number.store(caller.row_number(), Ordering::Relaxed);
+        &self.0
+    }
+}
+
+impl std::fmt::Debug for TruncatingContext {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("TruncatingContext")
+    }
 }
 
 impl CompiledGeneratedColumn {
@@ -72,7 +104,10 @@ impl CompiledGeneratedColumn {
         let tolerates_failed_cast = column.generated.hidden && casts_json && !column.field_type.is_string();
         let mut indexes = table.indexes.iter().filter(|_| column.generated.hidden);
         let index = indexes.find(|index| index.columns.iter().any(|part| part.offset == column.offset));
+        let (rules, from) = (column.generated.pending_rules, expr.field_type());
         Ok(CompiledGeneratedColumn {
+            truncating_context: rules.truncates_fractions.then(TruncatingContext::new),
+            requires_member_names: rules.requires_member_names && (from.is_string() || from.elems.is_some()),
             position: column.offset,
             reads,
             name: column.name.original.clone(),
@@ -91,6 +126,11 @@ impl CompiledGeneratedColumn {
 
     fn value(&self, row: &[Datum], context: &EvalContext) -> Result<Datum> {
         let (from, to) = (self.value.field_type(), &self.field_type);
+        let truncating = self.truncating_context.as_ref();
+        let context = truncating.map_or(context, |own| own.for_row_of(context));
+        if self.requires_member_names && is_member_position(&self.value.eval(row, context)?, from, to) {
+            return Err(ilmenite_error::Error::data_truncated(&self.name, context.row_number()).into());
+        }
         // When a column's type is changed, preserve an existing zero date, even if the current SQL mode would
         // not allow writing one.
         let is_zero = |at: &usize| matches!(&row[*at], Datum::Time(time) if time.is_zero());
@@ -171,6 +211,14 @@ fn converts_via_string(from: &FieldType, to: &FieldType, is_shadow: bool) -> boo
     }
 }
 
+/// Returns whether the text of `value` is a number that names no member of the ENUM or SET type `to`.
+fn is_member_position(value: &Datum, from: &FieldType, to: &FieldType) -> bool {
+    value.to_text(from).is_some_and(|text| {
+        let is_number = std::str::from_utf8(&text).is_ok_and(|text| text.trim().parse::<u64>().is_ok());
+        is_number && to.member_number(&text).is_none()
+    })
+}
+
 /// Returns whether a generated column must be computed on every read. Only a stored, public column is
 /// guaranteed to be present in all rows.
 fn is_computed_on_read(column: &ColumnInfo) -> bool {
@@ -181,14 +229,16 @@ fn is_computed_on_read(column: &ColumnInfo) -> bool {
 /// becomes public.
 ///
 /// A stored column does, because it must be backfilled. So does a column that replaces a virtual column in a
-/// type change, because its indexes are rebuilt and its values must all fit the new type.
+/// type change, because its indexes are rebuilt and its values must all fit the new type, and a virtual column
+/// that is added WITH VALIDATION.
 pub fn needs_row_scan(table: &TableInfo, column: &ColumnInfo) -> bool {
     let is_shadow = || {
         let first = table.column(&column.name.lower);
         first.is_some_and(|first| first.id != column.id)
     };
     let is_new = column.state != SchemaState::Public && !column.is_replaced();
-    is_new && column.is_generated() && (column.generated.stored || is_shadow())
+    let validates = column.generated.pending_rules.validates;
+    is_new && column.is_generated() && (column.generated.stored || validates || is_shadow())
 }
 
 /// Compiles a table's generated columns and returns them in dependency order, regardless of their order in
@@ -287,9 +337,7 @@ impl RowExpressions {
         self.convert_timestamps(row, zone, &TimeZone::UTC)?;
         let table_context = context.of_tables();
         let number = context.row_number();
-        table_context
-            .row_number
-            .store(number, std::sync::atomic::Ordering::Relaxed);
+        table_context.row_number.store(number, Ordering::Relaxed);
         for guard in &self.new_members {
             guard.check(row, old, context)?;
         }

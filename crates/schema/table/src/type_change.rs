@@ -176,7 +176,8 @@ impl PendingTypeChange {
         }
         let converted = convert_for_column(value.clone(), &self.old, &self.new, &self.name, eval)?;
         // Truncating trailing spaces is an error in a type change, although an ordinary assignment allows it.
-        if matches!(value, Datum::Bytes(_)) && converted != *value {
+        // A removed member must not stay in the row, even if its text converts to another member.
+        if matches!(value, Datum::Bytes(_) | Datum::Enum(_) | Datum::Set(_)) && converted != *value {
             return Err(Refusal::data_truncated(&self.name, eval.row_number()));
         }
         Ok(())

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use ilmenite_alter::{JobChange, JobId};
 use ilmenite_catalog::{TableInfo, TableRef};
 use ilmenite_ddl::JobRow;
-use ilmenite_error::{Error, Result};
+use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::{ResultSink, Row, StatementOutcome};
 use ilmenite_infoschema::{check_job_control, visible_job_outcome, visible_job_query, visible_jobs};
 use ilmenite_migrate::SessionFactory;
@@ -32,6 +32,8 @@ use crate::ddl_translate::check_partitions_named;
 const HISTORY_JOBS: u64 = 10;
 /// The maximum number of finished jobs that one statement reads, even if it requests more.
 const MAX_HISTORY_JOBS: u64 = 10_000;
+/// The maximum number of attempts to find a moment at which the definition of a checked table is not changing.
+const CHECK_ATTEMPTS: usize = 100;
 
 pub(crate) async fn run(
     ctx: &mut SessionContext,
@@ -103,8 +105,10 @@ pub(crate) async fn run(
         }
         Admin::CheckTables(tables) => {
             for name in tables {
-                let (_, table) = find_table(ctx, name)?;
-                check_now(ctx, &table).await.map_err(|e| stopped(ctx, e))?;
+                if let Some(message) = check_now(ctx, name).await? {
+                    ctx.warnings
+                        .push(WarningLevel::Warning, code::data_truncated, message);
+                }
             }
             Ok(StatementOutcome::default())
         }
@@ -438,13 +442,16 @@ pub(crate) async fn maintain(
                     say(kind, &text);
                 }
             }
-            Maintenance::Check => match check_now(ctx, &table).await {
-                Ok(()) => say("status", "OK"),
-                Err(error @ ilmenite_table::Error::Inconsistent { .. }) => {
-                    say("error", &error.to_string());
+            Maintenance::Check => match check_now(ctx, name).await {
+                Ok(warning) => {
+                    warning.iter().for_each(|text| say("warning", text));
+                    say("status", "OK");
+                }
+                Err(error) if error.code == code::data_inconsistent => {
+                    say("error", &error.message);
                     say("error", "Corrupt");
                 }
-                Err(error) => return Err(stopped(ctx, error)),
+                Err(error) => return Err(error),
             },
             Maintenance::Repair => {
                 say("note", "The storage engine for the table doesn't support repair");
@@ -455,11 +462,21 @@ pub(crate) async fn maintain(
     rows.send(sink).await
 }
 
-/// Checks that the table's rows and indexes are consistent at the current timestamp.
-async fn check_now(ctx: &SessionContext, table: &TableInfo) -> Result<(), ilmenite_table::Error> {
+/// Checks the table's rows and indexes at the current timestamp, and returns a warning if there is one.
+async fn check_now(ctx: &SessionContext, name: &TableName) -> Result<Option<String>> {
     let store = &ctx.engine.store;
-    let ts = store.timestamp().await?;
-    check_table_at(store, table, ts, &ctx.statement.cancel).await
+    // Rows must be judged by the definition that the table had at the timestamp. If the definition is the same
+    // before and after the timestamp, it is that one.
+    for _ in 0..CHECK_ATTEMPTS {
+        let (_, table) = find_table(ctx, name)?;
+        let ts = store.timestamp().await?;
+        ctx.engine.catalog.refresh().await?;
+        if find_table(ctx, name)?.1 == table {
+            let checked = check_table_at(store, &table, ts, &ctx.statement.cancel).await;
+            return checked.map_err(|e| stopped(ctx, e));
+        }
+    }
+    Err(Error::schema_changed())
 }
 
 async fn checksum_now(ctx: &SessionContext, table: &TableInfo) -> Result<TableChecksum> {

@@ -97,11 +97,13 @@ impl Ddl {
     }
 }
 
-/// The values of the `ALGORITHM` and `LOCK` options, in uppercase.
+/// The options that say how a schema change runs. The values of `ALGORITHM` and `LOCK` are in uppercase.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct OnlineOptions {
     pub algorithm: Option<String>,
     pub lock: Option<String>,
+    /// Whether the statement has WITH VALIDATION.
+    pub validates: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

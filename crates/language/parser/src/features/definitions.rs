@@ -290,6 +290,4 @@ pub(super) const FEATURES: &[Feature] = &[
         "ORDER BY with a primary key",
         "ORDER BY a",
     ),
-    ignored(Alteration, "WITH VALIDATION", "WITH VALIDATION"),
-    ignored(Alteration, "WITHOUT VALIDATION", "WITHOUT VALIDATION"),
 ];

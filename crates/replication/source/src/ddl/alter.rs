@@ -35,12 +35,15 @@ struct ReplicaTable<'a> {
     definition: MysqlTable,
     /// The time zone of the statements, as a UTC offset.
     zone: String,
+    /// The `sql_mode` bits that affect how the statements convert values.
+    modes: u64,
 }
 
 impl ReplicaTable<'_> {
     fn run(&mut self, clauses: &str) {
         let sql = format!("ALTER TABLE {} {clauses}", self.name.quoted());
-        self.log.run_with(&self.name.database, sql, 0, &self.zone);
+        self.log
+            .run_with(&self.name.database, sql, self.modes, &self.zone);
     }
 
     /// Logs the statement that changes the definition to `next`, with the additional clause `extra`.
@@ -87,6 +90,10 @@ pub(super) fn alter_table(
         name: new,
         definition: MysqlTable::of(&renamed, change.before),
         zone: zone.unwrap_or_else(|| UTC.to_owned()),
+        modes: match job.truncates_fractions {
+            true => ilmenite_binlog::sql_mode_bits("TIME_TRUNCATE_FRACTIONAL"),
+            false => 0,
+        },
     };
     let was_partitioned = replica.definition.partition.is_some();
     if was_partitioned && target.partition.is_none() {
@@ -197,7 +204,10 @@ fn has_own_conversion(old: &FieldType, new: &FieldType) -> bool {
         (TypeCode::Duration, TypeCode::Date | TypeCode::DateTime | TypeCode::Timestamp) => true,
         // It prints and parses floating-point numbers with other digits.
         (TypeCode::Float | TypeCode::Double, _) => new.is_string(),
-        (_, TypeCode::Json | TypeCode::Bit) => old.is_string(),
+        // It rejects most values whose text is not a JSON document, and converts `true` to the year 0000.
+        (TypeCode::Json, new) => new == TypeCode::Year,
+        (_, TypeCode::Json) => true,
+        (_, TypeCode::Bit) => old.is_string(),
         // It keeps the padding of a CHAR that becomes BINARY.
         (TypeCode::String, TypeCode::String) => {
             old.collation != new.collation && new.collation == Collation::BINARY

@@ -103,7 +103,7 @@ pub(super) fn begin_fills(
                 expression: expression.to_owned(),
                 stored: true,
                 reads: reads.iter().map(|name| (name.clone(), GoSetMember {})).collect(),
-                hidden: false,
+                ..GeneratedColumnInfo::default()
             };
         }
         subjob.fills_from_default = true;

@@ -49,9 +49,13 @@ pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<Ta
         let is_indexed = parts.any(|part| part.offset == old.offset);
         let is_read = read.contains(&old.name.lower);
         let has_dependents = is_indexed || is_read;
-        // A virtual column takes its new type immediately, unless it is indexed or another expression depends
-        // on it.
         if new.is_virtual() && !has_dependents {
+            changes.push(ColumnDiff {
+                needs_validation: false,
+                needs_shadow: may_become_invalid(old, new, &differing),
+                old: old.clone(),
+                new,
+            });
             continue;
         }
         let (old_type, new_type) = (&old.field_type, &new.field_type);
@@ -81,6 +85,17 @@ pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<Ta
         });
     }
     Ok(TableColumnDiff { changes, differing })
+}
+
+/// Returns whether a new type can make the value of a virtual column incomputable, or too large for the column.
+/// As in MySQL, a new expression alone is validated only on request.
+fn may_become_invalid(old: &ColumnInfo, new: &ColumnInfo, differing: &BTreeSet<String>) -> bool {
+    let (old_type, new_type) = (&old.field_type, &new.field_type);
+    let has_new_expression = old.generated.expression != new.generated.expression;
+    (new_type.is_not_null() && !old_type.is_not_null())
+        || !new_type.holds_all_of(old_type)
+        || (has_new_expression && !old_type.holds_all_of(new_type))
+        || new.generated.reads.keys().any(|name| differing.contains(name))
 }
 
 /// Returns whether an index has a prefix of the column before the change, and the whole column after it.
@@ -131,10 +146,34 @@ fn loses_precision(old: &FieldType, new: &FieldType) -> bool {
         // The text of a FLOAT has six digits, and JSON holds fractions as doubles.
         (T::Float, _) => new.is_string(),
         (_, T::Json) => old.is_string(),
+        (T::Enum | T::Set, T::Enum | T::Set) => replaces_members(old, new),
         _ => false,
     };
     let has_digits = !matches!(old.tp, T::Enum | T::Set);
     loses_part || (has_digits && scale(new).is_some_and(|new| scale(old).is_none_or(|old| old > new)))
+}
+
+/// Returns whether a member that the new ENUM or SET type lacks is converted to another value instead of being
+/// rejected. The new collation may equate it with another member, or its text may be a member's position.
+fn replaces_members(old: &FieldType, new: &FieldType) -> bool {
+    let key = |member: &String| {
+        let mut key = Vec::new();
+        new.collation.sort_key(member.as_bytes(), &mut key);
+        key
+    };
+    let kept = BTreeSet::from_iter(new.elems.iter().flat_map(|members| members.iter()));
+    let kept_keys = BTreeSet::from_iter(kept.iter().copied().map(key));
+    let is_position = |member: &String| {
+        member.trim().parse::<u64>().is_ok_and(|number| match new.tp {
+            TypeCode::Set => number.checked_shr(kept.len() as u32).unwrap_or(0) == 0,
+            _ => number <= kept.len() as u64,
+        })
+    };
+    let is_empty_set = |member: &String| member.is_empty() && new.tp == TypeCode::Set;
+    let members = old.elems.iter().flat_map(|members| members.iter());
+    members
+        .filter(|member| !kept.contains(member))
+        .any(|member| kept_keys.contains(&key(member)) || is_position(member) || is_empty_set(member))
 }
 
 fn public_predecessor<'t>(before: &'t TableInfo, new: &ColumnInfo) -> Option<&'t ColumnInfo> {
@@ -227,7 +266,9 @@ pub(super) fn keeps_values(old: &FieldType, new: &FieldType) -> bool {
         _ if new.tp == TypeCode::Double && old.rounds_differently(new) => false,
         // ENUM and SET members are stored by position, so values are preserved only if one member list is a
         // prefix of the other.
-        (Some(old), Some(new)) => old.starts_with(new) || new.starts_with(old),
+        (Some(before), Some(after)) => {
+            after.starts_with(before) || (before.starts_with(after) && !replaces_members(old, new))
+        }
         // A FLOAT or DOUBLE with a different number of decimals rounds its values.
         _ => {
             !matches!(new.tp, TypeCode::Float | TypeCode::Double)

@@ -201,6 +201,7 @@ pub(super) fn add_hidden_columns(
                 expression,
                 stored: false,
                 hidden: true,
+                ..GeneratedColumnInfo::default()
             },
             unknown: Default::default(),
         };

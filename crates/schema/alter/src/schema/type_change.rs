@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ilmenite_catalog::{
     CheckInfo, Checks, ColumnId, ColumnInfo, GeneratedColumnInfo, GoSetMember, IndexColumn, IndexInfo,
-    SchemaState, TableInfo,
+    PendingColumnRules, SchemaState, TableInfo,
 };
 use ilmenite_table::OLD_VERSION_QUALIFIER;
 use ilmenite_types::{FieldFlags, FieldType, TypeCode};
@@ -54,7 +54,12 @@ pub(super) fn begin_type_changes(
     let mut shadow_offsets = BTreeMap::new();
     for change in changes {
         let (offset, new) = (change.old.offset, change.new);
-        if change.needs_shadow {
+        let requests_validation = |subjob: &SubJob| {
+            subjob.column_id == Some(new.id)
+                && matches!(&subjob.action, AlterAction::ModifyColumn { column, .. }
+                    if column.generated.pending_rules.validates)
+        };
+        if change.needs_shadow || subjobs.iter().any(requests_validation) {
             let shadow = add_shadow_column(before, offset, new, zone);
             shadow_offsets.insert(offset, shadow.offset);
             restore_into_shadow(before, new.id, shadow.id);
@@ -93,10 +98,23 @@ fn shadow_subjob(action: AlterAction, ids: ResolvedIds, original_id: i64) -> Sub
     }
 }
 
+/// Sets the rules by which the job's shadow columns convert values.
+pub fn set_conversion_rules(table: &mut TableInfo, truncates_fractions: bool, is_undo: bool) {
+    let converts = |column: &&mut ColumnInfo| {
+        column.state != SchemaState::Public && column.generated.expression.contains(OLD_VERSION_QUALIFIER)
+    };
+    for column in table.columns.iter_mut().filter(converts) {
+        let (ty, rules) = (&column.field_type, &mut column.generated.pending_rules);
+        rules.truncates_fractions = truncates_fractions && (ty.is_time() || ty.tp == TypeCode::Duration);
+        rules.requires_member_names = is_undo && ty.elems.is_some();
+    }
+}
+
 /// Clears the temporary state of type changes after the change is published or rolled back.
 pub(super) fn end_type_changes(table: &mut TableInfo) {
     for column in &mut table.columns {
         column.changing_type = None;
+        column.generated.pending_rules = PendingColumnRules::default();
         column.remove_unpublished_members();
     }
     let names = table
@@ -152,7 +170,7 @@ fn add_shadow_column(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zon
             expression: conversion_expression(original, &field_type, zone),
             stored: true,
             reads: [(original.name.lower.clone(), GoSetMember {})].into(),
-            hidden: false,
+            ..GeneratedColumnInfo::default()
         },
     };
     table.max_col_id += 1;
@@ -170,6 +188,10 @@ fn add_shadow_column(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zon
             // Not marked hidden, because hidden columns are removed when no index uses them, and a shadow
             // column may have no index.
             hidden: false,
+            pending_rules: PendingColumnRules {
+                validates: new.is_virtual(),
+                ..PendingColumnRules::default()
+            },
             ..generated
         },
         changing_type: None,

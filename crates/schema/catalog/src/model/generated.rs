@@ -29,6 +29,27 @@ pub struct GeneratedColumnInfo {
     /// Whether this is a hidden column that backs a key part of an expression index.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub hidden: bool,
+    #[serde(skip_serializing_if = "PendingColumnRules::is_default")]
+    pub pending_rules: PendingColumnRules,
+}
+
+/// The rules by which a running job computes a column that it adds. They end when the column is published.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PendingColumnRules {
+    /// Whether the job computes the column for every existing row, even if the column is virtual.
+    pub validates: bool,
+    /// Whether a conversion cuts off excess fractional seconds instead of rounding (`TIME_TRUNCATE_FRACTIONAL`).
+    pub truncates_fractions: bool,
+    /// Whether a conversion rejects a text such as '2' that names no ENUM or SET member, instead of taking it
+    /// as the position of another member.
+    pub requires_member_names: bool,
+}
+
+impl PendingColumnRules {
+    fn is_default(&self) -> bool {
+        *self == PendingColumnRules::default()
+    }
 }
 
 /// The empty JSON object `{}`, which Go uses as the value in a map that represents a set.

@@ -3,7 +3,8 @@
 use ilmenite_alter::schema::{
     SubJob, begin_alter, begin_retention, check_foreign_key_values, check_referential_actions,
     cluster_primary_key, clusters_key, drop_step, index_warnings, leaves_clustered_key, lossy_columns,
-    needs_validation_scan, overwrites_new_values, publish_alter, repeats_dropped_key, with_replaced_objects,
+    needs_validation_scan, overwrites_new_values, publish_alter, repeats_dropped_key, set_conversion_rules,
+    with_replaced_objects,
 };
 use ilmenite_alter::{AlterAction, JobOrigin, JobWarning, Result, TableName};
 use ilmenite_catalog::{IndexInfo, LockMode, SchemaInfo, SchemaState, TableInfo};
@@ -24,6 +25,11 @@ impl Step<'_> {
             JobOrigin::Local => begin_local_change(&mut table, self.job, name, actions)?,
             _ => begin_alter(&mut table, self.job.id, actions, &self.job.time_zone)?,
         };
+        set_conversion_rules(
+            &mut table,
+            self.job.truncates_fractions,
+            self.job.undoes().is_some(),
+        );
         if self.job.undo_seconds > 0 {
             begin_retention(&mut table, (&before, &preview), &subjobs, self.job.id);
         }

@@ -358,7 +358,9 @@ impl Node {
     /// Runs the equivalent of ADMIN CHECK TABLE.
     pub(crate) async fn check_now(&self, table: &TableInfo) -> Result<()> {
         let ts = self.store.timestamp().await?;
-        Ok(check_table_at(&self.store, table, ts, &CancellationToken::new()).await?)
+        Ok(check_table_at(&self.store, table, ts, &CancellationToken::new())
+            .await
+            .map(drop)?)
     }
 
     /// Runs the equivalent of ADMIN CHECKSUM TABLE.

@@ -9,6 +9,7 @@ use ilmenite_store::{KeyRange, KvBatch, StoreRef, Timestamp};
 use ilmenite_types::Datum;
 use tokio_util::sync::CancellationToken;
 
+use super::domains::{DomainCheck, DomainProblem};
 use crate::duplicate::{handle_text, push_value};
 use crate::encoding::{handle_layout, is_in_handle, missing_value, row_column};
 use crate::error::{Error, Result};
@@ -106,12 +107,7 @@ impl<'t> ValueCheck<'t> {
             ilmenite_base::background::yield_periodically(at);
             let handle = decode_record_handle(key)?;
             if let Some(problem) = self.problem(row, handle)? {
-                let handle = handle_text(self.table, &handle.to_owned());
-                return Err(Error::Inconsistent {
-                    table: self.table.name.original.clone(),
-                    index: String::new(),
-                    detail: format!("handle: {handle}, {problem}"),
-                });
+                return Err(invalid_row(self.table, handle, &problem));
             }
         }
         Ok(())
@@ -183,19 +179,27 @@ impl<'t> ValueCheck<'t> {
     }
 }
 
+fn invalid_row(table: &TableInfo, handle: HandleRef<'_>, problem: &str) -> Error {
+    Error::Inconsistent {
+        table: table.name.original.clone(),
+        index: String::new(),
+        detail: format!("handle: {}, {problem}", handle_text(table, &handle.to_owned())),
+    }
+}
+
 /// Scans every row at `ts`, and fails with `Inconsistent` for the first row that violates a public constraint
-/// or column definition.
+/// or column definition. Returns a warning about the first row with a virtual value that does not fit its type.
 pub(super) async fn check_values_at(
     store: &StoreRef,
     table: &TableInfo,
     ts: Timestamp,
     cancel: &CancellationToken,
-) -> Result<()> {
-    let mut check = ValueCheck::for_public_constraints(table)?;
-    if check.is_empty() {
-        return Ok(());
-    }
-    let mut batch = KvBatch::new();
+) -> Result<Option<String>> {
+    let (mut check, mut domains) = (
+        ValueCheck::for_public_constraints(table)?,
+        DomainCheck::new(table)?,
+    );
+    let (mut batch, mut warning) = (KvBatch::new(), None);
     for id in table.physical_ids() {
         let (start, end) = record_range(id);
         let mut scan = store.scan(KeyRange::new(start, end), ts, crate::scan::stored())?;
@@ -204,10 +208,24 @@ pub(super) async fn check_values_at(
                 return Err(ilmenite_store::Error::Cancelled.into());
             }
             check.check(&batch)?;
+            let (data, offsets) = std::mem::take(&mut batch).into_parts();
+            for (key, row, end) in offsets {
+                let handle = decode_record_handle(&data[key as usize..row as usize])?;
+                match domains.problem(&data.slice(row as usize..end as usize), handle)? {
+                    Some(DomainProblem::Invalid(problem)) => {
+                        return Err(invalid_row(table, handle, &problem));
+                    }
+                    Some(DomainProblem::Clipped(problem)) if warning.is_none() => {
+                        let row = handle_text(table, &handle.to_owned());
+                        warning = Some(format!("Table '{}', handle: {row}, {problem}", table.name));
+                    }
+                    _ => {}
+                }
+            }
             // Yield explicitly, because a scan of the embedded store never waits and would monopolize the
             // thread.
             tokio::task::yield_now().await;
         }
     }
-    Ok(())
+    Ok(warning)
 }

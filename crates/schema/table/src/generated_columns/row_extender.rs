@@ -116,7 +116,12 @@ impl RowExtender {
             let mut parts = building.flat_map(|index| &index.columns);
             column.is_virtual() && parts.any(|part| part.offset == column.offset)
         };
-        RowExtender::with_context(table, is_new_part, strict_context(1), true)
+        RowExtender::for_validation(table, is_new_part)
+    }
+
+    /// Creates an evaluator that fails if the value of a column selected by `wanted` does not fit its type.
+    pub(crate) fn for_validation(table: &TableInfo, wanted: impl Fn(&ColumnInfo) -> bool) -> Result<Self> {
+        RowExtender::with_context(table, wanted, strict_context(1), true)
     }
 
     /// Makes the evaluator ignore the stored values of shadow columns, so that they can be verified.

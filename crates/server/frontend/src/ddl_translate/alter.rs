@@ -80,6 +80,11 @@ pub(super) fn alter_table(
         });
     }
     refer_to_renamed_table(&target, &mut actions);
+    for action in &mut actions {
+        if let Action::AddColumn { column, .. } | Action::ModifyColumn { column, .. } = action {
+            column.generated.pending_rules.validates = online.validates && column.is_virtual();
+        }
+    }
     for action in &actions {
         if let Action::AddIndex(index) = action
             && index.primary

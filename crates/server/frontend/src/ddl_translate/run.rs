@@ -285,6 +285,7 @@ pub(crate) fn job_settings(ctx: &SessionContext) -> Result<JobSettings> {
             "SYSTEM" => portable_zone_name(&ctx.vars.time_zone),
             named => named.to_owned(),
         },
+        truncates_fractions: ctx.vars.sql_mode.has(SqlMode::TIME_TRUNCATE_FRACTIONAL),
         postpones: &*ctx.variable("ilmenite_ddl_postpone_publish", Scope::Any)? == "ON",
         announces: ctx.engine.webhook().is_some(),
         window: ctx.variable("ilmenite_ddl_window", Scope::Any)?.to_string(),

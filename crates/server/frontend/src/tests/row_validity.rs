@@ -126,3 +126,56 @@ async fn value_that_an_expression_replaced_with_null_is_not_reported_as_lost() {
     }
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn admin_check_finds_values_outside_their_domain() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    for (wide, value, narrow) in [
+        ("ENUM('0','1','2')", "'2'", "ENUM('0','1')"),
+        ("SET('a','b','c')", "'a,c'", "SET('a','b')"),
+        ("INT", "128", "TINYINT"),
+        ("INT UNSIGNED", "65536", "SMALLINT UNSIGNED"),
+        ("VARCHAR(3)", "'äöü'", "VARCHAR(2)"),
+        ("VARBINARY(3)", "'äo'", "VARBINARY(2)"),
+        ("DECIMAL(4,1)", "100.5", "DECIMAL(3,1)"),
+        ("DOUBLE", "-1", "DOUBLE UNSIGNED"),
+        ("BIT(3)", "4", "BIT(2)"),
+    ] {
+        ok(a, &format!("CREATE TABLE loose (id INT PRIMARY KEY, c {wide})")).await;
+        ok(a, &format!("CREATE TABLE t (id INT PRIMARY KEY, c {narrow})")).await;
+        ok(a, &format!("INSERT INTO loose VALUES (1, {value})")).await;
+        ok(a, "ADMIN CHECK TABLE loose").await;
+        copy_stored_row(&node, "loose", "t").await;
+        let error = run(a, "ADMIN CHECK TABLE t").await.err().expect(narrow);
+        assert!(
+            error.code == 8223 && error.message.contains("handle: 1, column 'c'"),
+            "{narrow}: {error}"
+        );
+        ok(a, "DROP TABLE t, loose").await;
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn admin_check_computes_virtual_columns() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    ok(a, "CREATE TABLE t (id INT PRIMARY KEY, a INT UNSIGNED)").await;
+    ok(a, "INSERT INTO t VALUES (1, 7), (2, 1000)").await;
+    ok(a, "ALTER TABLE t ADD g TINYINT AS (a)").await;
+    ok(a, "ADMIN CHECK TABLE t").await;
+    let warnings = rows(a, "SHOW WARNINGS").await;
+    assert!(
+        warnings[0].contains("handle: 2, the value of virtual column 'g'"),
+        "{warnings:?}"
+    );
+    let checked = rows(a, "CHECK TABLE t").await;
+    assert!(
+        checked[0].contains("|warning|") && checked[1].ends_with("|OK"),
+        "{checked:?}"
+    );
+    ok(a, "ALTER TABLE t ADD h INT AS (a - 8)").await;
+    assert_eq!(fails(a, "ADMIN CHECK TABLE t").await, 8223);
+    node.stop().await;
+}
