@@ -27,7 +27,7 @@ pub use import::{ImportInto, ImportJobState, OnDuplicate, SourceFile};
 pub use schema::ReversibleChange;
 pub use statement::program::{EventChange, ProgramAction, ProgramChange, TriggerPosition};
 pub use statement::properties::InvolvedObject;
-pub use statement::undo::{ColumnRule, UndoTarget};
+pub use statement::undo::UndoTarget;
 pub use statement::{
     AdoptTable, AdoptTables, AlterAction, ColumnPosition, CreateTable, CreateView, DdlStatement,
     ForeignKeySpec, IndexPart, IndexSpec, JobChange, JobOrigin, JobOutcome, JobRequest, JobSettings,

@@ -310,6 +310,9 @@ pub struct Job {
     /// The job that this job undoes, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo_target: Option<ilmenite_alter::UndoTarget>,
+    /// The job that repeats this failed undo without the constraint that the rows violate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retried_by: Option<JobId>,
     /// The table's next AUTO_INCREMENT value at submission, which an undo restores. Only the submitting node
     /// knows it, because the stored counter includes the values that nodes have reserved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -425,6 +428,7 @@ impl Job {
             undo_seconds: settings.undo_seconds,
             undo: None,
             undo_target: settings.undoes.clone(),
+            retried_by: None,
             next_auto_id: None,
             retained_tables: Vec::new(),
             conflicts: Vec::new(),

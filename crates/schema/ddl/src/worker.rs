@@ -40,6 +40,8 @@ mod step_catalog;
 mod submit;
 mod table_recovery;
 mod undo;
+mod undo_orphans;
+mod undo_retry;
 mod validate;
 mod vector_models;
 mod version_wait;

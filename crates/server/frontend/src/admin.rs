@@ -84,7 +84,7 @@ pub(crate) async fn run(
         Admin::PauseJobs(ids) => job_results(ctx.engine.ddl.pause(ids).await).send(sink).await,
         Admin::ResumeJobs(ids) => job_results(ctx.engine.ddl.resume(ids).await).send(sink).await,
         Admin::CompleteJobs(ids) => complete(ctx, ids).await?.send(sink).await,
-        Admin::UndoJobs(ids) => undo(ctx, ids).await?.send(sink).await,
+        Admin::UndoJobs(ids) => job_results(undo::undo_jobs(ctx, ids).await?).send(sink).await,
         Admin::AlterJob {
             id,
             thread,
@@ -314,19 +314,6 @@ async fn complete(ctx: &SessionContext, ids: &[JobId]) -> Result<RowSet> {
     }
     ctx.engine.catalog.refresh().await?;
     ctx.txn.note_job_commit();
-    Ok(job_results(results))
-}
-
-/// Undoes the given jobs in order. Each undo runs as a separate schema change.
-async fn undo(ctx: &mut SessionContext, ids: &[JobId]) -> Result<RowSet> {
-    ctx.check_writable()?;
-    ctx.txn.commit().await?;
-    let mut results = Vec::with_capacity(ids.len());
-    for id in ids {
-        let undone = Box::pin(undo::undo_job(ctx, *id)).await;
-        ctx.statement.check()?;
-        results.push((*id, undone));
-    }
     Ok(job_results(results))
 }
 

@@ -50,7 +50,9 @@ pub(crate) use preview::{FindingKind, PreviewRow, Previewer, in_the_way, preview
 pub(crate) use privileges::check_ddl_privileges;
 pub(crate) use programs::{nothing_to_drop, routine_kind};
 pub(crate) use replicated::SourceTranslator;
-pub(crate) use run::{job_settings, run, run_request, submit_and_wait, table_with, translated, wait_for_end};
+pub(crate) use run::{
+    job_settings, run, run_request, submit, submit_and_wait, table_with, translated, wait_for_end,
+};
 
 /// The session settings and schema that DDL translation depends on.
 pub(crate) struct TranslateContext<'a> {

@@ -40,8 +40,16 @@ pub fn begin_retention(
     // The values of a generated column need not be retained, because an undo computes them again.
     for old in before.public_columns().filter(|column| !column.is_generated()) {
         let is_shadow = |subjob: &SubJob| subjob.shadow_of == Some(old.id) && subjob.added_column().is_some();
-        let is_lossy =
-            |new: &ColumnInfo| new.is_generated() || !is_reversible(&old.field_type, &new.field_type);
+        let mut shadows = subjobs
+            .iter()
+            .filter(|subjob| is_shadow(subjob))
+            .filter_map(SubJob::added_column);
+        let restores = shadows.any(|shadow| table.restored_from(shadow).is_some());
+        let is_lossy = |new: &ColumnInfo| {
+            // An undo that restores values within one type replaces the present values.
+            let replaces = restores && is_reversible(&new.field_type, &old.field_type);
+            new.is_generated() || replaces || !is_reversible(&old.field_type, &new.field_type)
+        };
         let new = after.column_by_id(old.id);
         let is_converted = subjobs.iter().any(is_shadow) && new.is_some_and(is_lossy);
         if is_converted || (new.is_none() && is_only_in_key(before, old)) {

@@ -105,8 +105,12 @@ pub fn retain_dropped_indexes(table: &mut TableInfo, subjobs: &mut [SubJob], job
 
 /// Returns whether a dropped index can be retained, and still maintained by DML, for an instant undo. A
 /// unique index cannot, because it would keep rejecting duplicates, nor can an expression index, because it
-/// has hidden columns. An undo rebuilds these indexes, and global indexes, instead.
+/// has hidden columns, nor a partial index, because its condition can fail a write. An undo rebuilds these
+/// indexes, and global indexes, instead.
 fn can_be_retained(table: &TableInfo, index: &IndexInfo) -> bool {
     let is_hidden = |offset: usize| table.columns[offset].generated.hidden;
-    !index.unique && !index.is_global() && !index.columns.iter().any(|part| is_hidden(part.offset))
+    !index.unique
+        && !index.is_global()
+        && index.condition.is_empty()
+        && !index.columns.iter().any(|part| is_hidden(part.offset))
 }

@@ -1,8 +1,10 @@
 //! Marks a job as the undo of another job.
 
 use ilmenite_catalog::{ColumnId, IndexId, Name};
+use ilmenite_error::code;
 use serde::{Deserialize, Serialize};
 
+use crate::error::DdlError;
 use crate::ids::JobId;
 
 /// One clause of an undo that an earlier release has queued.
@@ -16,8 +18,12 @@ pub struct UndoRequest {
 #[serde(default)]
 pub struct UndoTarget {
     pub job: JobId,
-    /// The rules of restored columns that are left out, each with the error that it caused.
+    /// The kinds of rule that restored columns return without, each with the error that it caused.
     pub omitted: Vec<(ColumnRule, String)>,
+    /// The single indexes and constraints that restored columns return without, each with its error.
+    pub omitted_objects: Vec<(RestoredObject, String)>,
+    /// Whether the undo was submitted with `foreign_key_checks` on, even if it needs them off for a conversion.
+    pub checks_foreign_keys: bool,
     /// The identities that the publish step gives to the table's objects. The first step determines them.
     pub identities: RestoredIdentities,
 }
@@ -35,6 +41,46 @@ impl UndoTarget {
         let found = self.omitted.iter().find(|(omitted, _)| *omitted == rule);
         found.map(|(_, error)| error.as_str())
     }
+
+    /// Returns the error because of which `object` is left out, if it is.
+    pub(crate) fn omission_reason_of(&self, object: RestoredObject) -> Option<&str> {
+        let found = self
+            .omitted_objects
+            .iter()
+            .find(|(omitted, _)| *omitted == object);
+        found.map(|(_, error)| error.as_str())
+    }
+
+    /// Returns the target of a further attempt, which leaves out the rule whose violation caused `error`. `name`
+    /// is the name of the violated index or constraint. Returns `None` if no rule can be left out.
+    pub fn without_violated_rule(&self, error: &DdlError, name: &str) -> Option<UndoTarget> {
+        let find = |objects: &[(Name, i64)]| {
+            let found = objects.iter().find(|(known, _)| known.original == name);
+            found.map(|(_, first_id)| *first_id)
+        };
+        let (mut next, identities) = (self.clone(), &self.identities);
+        let object = match error.code() {
+            code::duplicate_entry => RestoredObject::Index(find(&identities.indexes)?),
+            code::check_violated => RestoredObject::Check(find(&identities.checks)?),
+            code::no_referenced_row => RestoredObject::ForeignKey(find(&identities.foreign_keys)?),
+            code::invalid_use_of_null if self.omission_reason(ColumnRule::NotNull).is_none() => {
+                next.omitted.push((ColumnRule::NotNull, error.to_string()));
+                return Some(next);
+            }
+            _ => return None,
+        };
+        next.omitted_objects.push((object, error.to_string()));
+        self.omission_reason_of(object).is_none().then_some(next)
+    }
+}
+
+/// An index or constraint that an undo restores, identified by its first id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RestoredObject {
+    Index(IndexId),
+    Check(i64),
+    ForeignKey(i64),
 }
 
 /// A kind of rule that rows can come to violate while its column is dropped. No statement can correct such
@@ -42,6 +88,7 @@ impl UndoTarget {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ColumnRule {
+    /// Only undos that an earlier release has queued leave out this kind and the next as a whole.
     UniqueOrCheck,
     ForeignKey,
     /// NOT NULL on a column whose type has no zero value.

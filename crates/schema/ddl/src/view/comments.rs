@@ -123,5 +123,9 @@ pub(super) fn comments(
         };
         parts.push(format!("{ERROR} {}: {error}{class}", error.code()));
     }
+    parts.extend(
+        job.retried_by
+            .map(|id| format!("job {id} repeats the undo without the violated rule")),
+    );
     parts
 }

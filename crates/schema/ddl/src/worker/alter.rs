@@ -183,6 +183,7 @@ impl Step<'_> {
             }
             None => self.names.update_table(self.txn, &schema, &table).await?,
         }
+        Box::pin(self.check_undo_leaves_no_orphan()).await?;
         let drops = self
             .job
             .subjobs

@@ -256,6 +256,7 @@ impl Worker {
             None => job.announce(&mut txn, EventKind::Done, None)?,
         }
         self.note_undone(&mut txn, &job).await?;
+        Box::pin(self.retry_undo(&mut txn, &mut job)).await?;
         crate::receipt::record_outcome(&mut txn, &job).await?;
         txn.delete(job_key(job.id), Check::None)?;
         txn.put(history_key(job.id), encode(&job)?, Check::None)?;

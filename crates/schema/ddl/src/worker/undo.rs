@@ -43,6 +43,7 @@ impl Step<'_> {
             return Err(DdlError::CannotUndo { id, reason });
         }
         target.identities = plan.identities;
+        target.checks_foreign_keys = !job.loose_foreign_keys;
         job.warnings.extend(plan.warnings);
         for what in discarded_by_undo(view, &plan.statement)? {
             let message = match job.undo_seconds {
@@ -56,7 +57,8 @@ impl Step<'_> {
             job.warnings.push(JobWarning { code, message });
         }
         if let DdlStatement::AlterTable { actions, .. } = &plan.statement {
-            // Converting a foreign key's column back needs the setting that allowed its conversion.
+            // Converting a foreign key's column back needs the setting that allowed its conversion. The
+            // publish step then looks for orphans instead.
             let adds_key = actions
                 .iter()
                 .any(|action| matches!(action, AlterAction::AddForeignKey(_)));

@@ -1,47 +1,56 @@
-//! Undoes one job for ADMIN UNDO DDL JOBS.
+//! Runs ADMIN UNDO DDL JOBS.
 
-use ilmenite_alter::{ColumnRule, JobId, JobRequest, UndoTarget};
-use ilmenite_error::{Result, code};
+use std::cmp::Reverse;
+
+use ilmenite_alter::{DdlError, JobId, JobRequest};
+use ilmenite_error::{Error, Result};
 use ilmenite_session::SessionContext;
 use ilmenite_session::table_locks::renames_of;
 
-use crate::ddl_translate::{job_settings, run_request};
+use crate::ddl_translate::{job_settings, submit, wait_for_end};
 
-/// Runs the undo of job `id`. If rows violate a rule of a column that the undo restores, a further job restores
-/// the column without the rules of that kind.
-pub(super) async fn undo_job(ctx: &mut SessionContext, id: JobId) -> Result<()> {
-    let mut target = UndoTarget::new(id);
-    let mut request = undo_request(ctx, &target).await?;
-    while let Err(error) = Box::pin(run_request(ctx, request.clone())).await {
-        let rule = match error.code {
-            code::duplicate_entry | code::check_violated => ColumnRule::UniqueOrCheck,
-            code::no_referenced_row => ColumnRule::ForeignKey,
-            code::invalid_use_of_null => ColumnRule::NotNull,
-            _ => return Err(error),
-        };
-        if target.omission_reason(rule).is_some() {
-            return Err(error);
+/// Undoes the jobs, and returns their outcomes in the order of `ids`. The newest job is undone first, because
+/// it may depend on the others. For the same reason, a failure leaves the older jobs alone.
+pub(super) async fn undo_jobs(ctx: &mut SessionContext, ids: &[JobId]) -> Result<Vec<(JobId, Result<()>)>> {
+    ctx.check_writable()?;
+    ctx.txn.commit().await?;
+    let mut results = Vec::from_iter(ids.iter().map(|id| (*id, Ok(()))));
+    let mut newest_first = Vec::from_iter(&mut results);
+    newest_first.sort_by_key(|(id, _)| Reverse(*id));
+    let mut failed = None;
+    for (id, result) in newest_first {
+        if let Some(failed) = failed {
+            let reason = format!("it was not attempted, because the undo of job {failed} has failed");
+            *result = Err(Error::from(DdlError::CannotUndo { id: *id, reason }));
+            continue;
         }
-        target.omitted.push((rule, error.message.clone()));
-        let relaxed = undo_request(ctx, &target).await?;
-        if relaxed.statement == request.statement {
-            return Err(error);
+        *result = Box::pin(undo_job(ctx, *id)).await;
+        ctx.statement.check()?;
+        if let Err(error) = result {
+            ctx.warnings.warn(error);
+            failed = Some(*id);
         }
-        request = relaxed;
     }
-    ctx.table_locks.follow(&renames_of(&request.statement));
-    Ok(())
+    Ok(results)
 }
 
-async fn undo_request(ctx: &SessionContext, target: &UndoTarget) -> Result<JobRequest> {
+/// Runs the undo of job `id`, and waits for its further attempts if it has any.
+async fn undo_job(ctx: &mut SessionContext, id: JobId) -> Result<()> {
     let mut settings = job_settings(ctx)?;
-    settings.undoes = Some(target.clone());
-    let statement = ctx.engine.ddl.prepare_undo(target.job, &mut settings).await?;
+    let statement = ctx.engine.ddl.prepare_undo(id, &mut settings).await?;
     ilmenite_infoschema::check_statement_privileges(ctx, &statement)?;
     ctx.table_locks.check_ddl(&statement)?;
-    Ok(JobRequest {
+    let renames = renames_of(&statement);
+    let request = JobRequest {
         statement,
         query: ctx.statement.text.to_string(),
         settings,
-    })
+    };
+    let mut attempt = submit(ctx, request).await?;
+    while let Err(error) = Box::pin(wait_for_end(ctx, attempt, false)).await {
+        let failed = ctx.engine.ddl.job_details(attempt).await?;
+        attempt = failed.and_then(|job| job.retried_by).ok_or(error)?;
+    }
+    ctx.table_locks.follow(&renames);
+    Ok(())
 }

@@ -312,11 +312,8 @@ pub(crate) async fn submit_and_wait(ctx: &mut SessionContext, statement: DdlStat
 /// Submits a schema change job and waits for it, like `submit_and_wait`, but uses the job settings that the
 /// caller put in `request`.
 pub(crate) async fn run_request(ctx: &mut SessionContext, request: JobRequest) -> Result<()> {
-    ctx.statement.check()?;
     let locks = request.statement.changes_only_locks();
-    ctx.interruptible(ilmenite_migrate::check_on_old_server(&ctx.engine, &request))
-        .await?;
-    let id = ctx.engine.ddl.submit(request).await?;
+    let id = submit(ctx, request).await?;
     let earlier_commit = *ctx.txn.last_commit.get_mut();
     wait_for_end(ctx, id, locks).await?;
     if locks {
@@ -324,6 +321,14 @@ pub(crate) async fn run_request(ctx: &mut SessionContext, request: JobRequest) -
         *ctx.txn.last_commit.get_mut() = earlier_commit;
     }
     Ok(())
+}
+
+/// Submits a job for which the session will wait.
+pub(crate) async fn submit(ctx: &SessionContext, request: JobRequest) -> Result<JobId> {
+    ctx.statement.check()?;
+    ctx.interruptible(ilmenite_migrate::check_on_old_server(&ctx.engine, &request))
+        .await?;
+    Ok(ctx.engine.ddl.submit(request).await?)
 }
 
 /// Waits for a job that this session submitted. `locks` is true if the job only acquires or releases table

@@ -305,3 +305,138 @@ async fn rows_written_during_an_undo_get_the_right_values() {
     );
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn values_return_after_a_down_migration() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    for (old, new, exact, converted_back, other) in [
+        ("VARCHAR(9)", "INT", "00501", "501", "7"),
+        ("DECIMAL(6,3)", "DECIMAL(6,1)", "1.255", "1.300", "7.000"),
+        (
+            "DATETIME",
+            "DATE",
+            "2020-01-02 03:04:05",
+            "2020-01-02 00:00:00",
+            "2021-01-01 00:00:00",
+        ),
+    ] {
+        let script = format!(
+            "CREATE TABLE t (id INT PRIMARY KEY, c {old}, KEY (c));
+             INSERT INTO t VALUES (1, '{exact}'), (2, '{exact}'); ALTER TABLE t MODIFY c {new}"
+        );
+        let up = change(a, &script).await;
+        run(
+            a,
+            &format!("ALTER TABLE t MODIFY c {old}; UPDATE t SET c = '{other}' WHERE id = 2"),
+        )
+        .await;
+        assert_eq!(undone(a, &up).await, [exact, other], "{old}");
+        let restoring = last_job(a).await;
+        assert_eq!(undone(a, &restoring).await, [converted_back, other], "{old}");
+        ok(a, "DROP TABLE t").await;
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_undo_does_not_turn_a_new_member_into_another() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    for (old, new) in [
+        ("ENUM('0','1')", "ENUM('0','1','2')"),
+        ("ENUM('0','1')", "ENUM('2','1','0')"),
+        ("SET('0','1')", "SET('0','1','2')"),
+        ("ENUM('0','1')", "VARCHAR(5)"),
+    ] {
+        let script = format!(
+            "CREATE TABLE t (id INT PRIMARY KEY, c {old}); INSERT INTO t VALUES (1, '1');
+             ALTER TABLE t MODIFY c {new}; INSERT INTO t VALUES (2, '2')"
+        );
+        let job = change(a, &script).await;
+        let refused = undo_of(a, &job).await;
+        assert!(refused.contains("1265"), "{new}: {refused}");
+        ok(a, "DELETE FROM t WHERE c = '2'").await;
+        assert_eq!(undone(a, &job).await, ["1"]);
+        ok(a, "DROP TABLE t").await;
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_undo_leaves_no_orphan() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    let script = "CREATE TABLE p (c VARCHAR(9) PRIMARY KEY); INSERT INTO p VALUES ('abc');
+         CREATE TABLE t (id INT PRIMARY KEY, c VARCHAR(9), FOREIGN KEY (c) REFERENCES p (c));
+         SET foreign_key_checks = 0; ALTER TABLE p MODIFY c VARCHAR(9) COLLATE utf8mb4_0900_ai_ci";
+    let parent = change(a, script).await;
+    let child = change(a, "ALTER TABLE t MODIFY c VARCHAR(9) COLLATE utf8mb4_0900_ai_ci").await;
+    run(
+        a,
+        "SET foreign_key_checks = 1; INSERT INTO t VALUES (1, 'abc'), (2, 'ABC')",
+    )
+    .await;
+    undone(a, &child).await;
+    let refused = undo_of(a, &parent).await;
+    assert!(
+        refused.contains("1452") && refused.contains("'ABC' would have no parent"),
+        "{refused}"
+    );
+    ok(a, "DELETE FROM t WHERE id = 2").await;
+    assert_eq!(undone(a, &parent).await, ["abc"]);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restored_columns_keep_the_constraints_that_the_rows_satisfy() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    let script = "CREATE TABLE t (id INT PRIMARY KEY, c VARCHAR(9) NOT NULL UNIQUE, n INT UNIQUE CHECK (n > 0),
+             z INT DEFAULT 0 CHECK (z > 0));
+         INSERT INTO t VALUES (1, 'a', 1, 1); ALTER TABLE t DROP c, DROP n, DROP z; INSERT INTO t VALUES (2), (3)";
+    let job = change(a, script).await;
+    assert_eq!(undone(a, &job).await, ["a", "", ""]);
+    ok(a, "INSERT INTO t VALUES (4, 'a', 4, 0)").await;
+    assert_eq!(fails(a, "INSERT INTO t VALUES (5, 'e', 1, 1)").await, 1062);
+    assert_eq!(fails(a, "INSERT INTO t VALUES (5, 'e', 0, 1)").await, 3819);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn several_jobs_are_undone_newest_first_until_one_fails() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    ok(a, "CREATE TABLE t (id INT PRIMARY KEY, c INT)").await;
+    let mut jobs = Vec::new();
+    for clause in ["COMMENT 'first'", "MODIFY c BIGINT", "ADD n INT", "ADD KEY (n)"] {
+        jobs.push(change(a, &format!("ALTER TABLE t {clause}")).await);
+    }
+    ok(a, "INSERT INTO t (id, c) VALUES (1, 1 << 40)").await;
+    let results = rows(a, &format!("ADMIN UNDO DDL JOBS {}", jobs.join(", "))).await;
+    for (result, expected) in results
+        .iter()
+        .zip(["not attempted", "1264", "successful", "successful"])
+    {
+        assert!(result.contains(expected), "{results:?}");
+    }
+    let warnings = rows(a, "SHOW WARNINGS").await;
+    assert!(
+        warnings.iter().any(|warning| warning.starts_with("Warning|1264")),
+        "{warnings:?}"
+    );
+    assert!(rows(a, "SHOW CREATE TABLE t").await[0].contains("'first'"));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dropped_partial_index_fails_no_write() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    let script = "CREATE TABLE t (id INT PRIMARY KEY, c INT UNSIGNED);
+         CREATE INDEX i ON t (c) WHERE c - 1 < 3; DROP INDEX i ON t";
+    let job = change(a, script).await;
+    run(a, "INSERT INTO t VALUES (1, 0); UPDATE t SET c = 2").await;
+    assert_eq!(undone(a, &job).await, ["2"]);
+    node.stop().await;
+}

@@ -7,6 +7,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use super::rows::{Change, Contents};
+use super::schema::Key;
 use super::steps::UndoHistory;
 use super::writes::Write;
 use crate::client::{Client, Outcome};
@@ -184,6 +185,14 @@ impl UndoHistory<'_> {
             );
             let change = fallback.unwrap_or(first);
             self.compare_definitions(&change.after)?;
+            if let Some(at) = first.table {
+                let is_omitted = |key: &&Key| change.after[at].keys.iter().all(|kept| kept.id != key.id);
+                for omitted in first.after[at].keys.iter().filter(is_omitted) {
+                    let mut with_key = change.clone();
+                    with_key.after[at].keys.push(omitted.clone());
+                    violation(&with_key).ok_or_else(|| format!("no row justifies omitting {omitted:?}"))?;
+                }
+            }
             self.candidates = points
                 .iter()
                 .filter_map(|(rows, late)| rows.changed(change).ok()?.written(&change.after, late).ok())

@@ -48,17 +48,17 @@ pub(super) fn reverse(job: &Change, now: &Schema, id: Id) -> Refusable<Vec<Chang
     ensure(!reversal.skipped || undo.after != *now, "nothing left to undo")?;
     validate(&undo.after)?;
     let mut alternatives = vec![undo.clone()];
-    for (local, foreign) in [(true, false), (false, true), (true, true)] {
-        let mut fallback = undo.clone();
-        fallback.after[at].keys.retain(|key| {
-            let is_local = key.is_unique() || (matches!(key.kind, KeyKind::Check(_)) && key.is_active);
-            !(optional.contains(&key.id) && ((local && is_local) || (foreign && key.is_foreign())))
-        });
-        if validate(&fallback.after).is_ok() && alternatives.iter().all(|known| known.after != fallback.after)
-        {
+    let is_violable = |key: &&Key| {
+        let is_check = matches!(key.kind, KeyKind::Check(_)) && key.is_active;
+        optional.contains(&key.id) && (key.is_unique() || key.is_foreign() || is_check)
+    };
+    for omitted in undo.after[at].keys.iter().filter(is_violable) {
+        for mut fallback in alternatives.clone() {
+            fallback.after[at].keys.retain(|key| key.id != omitted.id);
             alternatives.push(fallback);
         }
     }
+    alternatives.retain(|change| validate(&change.after).is_ok());
     Ok(alternatives)
 }
 
@@ -243,7 +243,7 @@ fn revert_column(old: &Column, new: &Column, now: &mut Column) -> Refusable {
 
     revert(&old.name, &new.name, &mut now.name)?;
     revert(&old.data_type, &new.data_type, &mut now.data_type)?;
-    let regains_values = old.generated.is_none() && new.generated.is_some() && now.generated.is_some();
+    let regains_values = old.generated.is_none() && new.generated.is_some();
     ensure(!regains_values || now.data_type == old.data_type, "changed since")?;
     revert(&old.not_null, &new.not_null, &mut now.not_null)?;
     revert(&old.default, &new.default, &mut now.default)?;

@@ -103,10 +103,10 @@ impl Row {
                 .undoes
                 .and_then(|undone| self.old_values.remove(&(undone, column.id)));
             let value = match (old, restored) {
-                (Some(old), _) if old.data_type == column.data_type && old.generated.is_none() => {
+                (_, Some(value)) => value,
+                (Some(old), None) if old.data_type == column.data_type && old.generated.is_none() => {
                     old_cells[&column.id].clone()
                 }
-                (_, Some(value)) => value,
                 (Some(old), None) => {
                     let convert = |text: &String| {
                         column
@@ -121,9 +121,13 @@ impl Row {
             self.cells.insert(column.id, value);
         }
         for old in &before.columns {
-            if after
-                .column(old.id)
-                .is_none_or(|new| (new.data_type, new.generated) != (old.data_type, old.generated))
+            if self
+                .cells
+                .get(&old.id)
+                .is_some_and(|new| *new != old_cells[&old.id])
+                || after
+                    .column(old.id)
+                    .is_none_or(|new| (new.data_type, new.generated) != (old.data_type, old.generated))
             {
                 self.old_values
                     .insert((change.id, old.id), old_cells[&old.id].clone());

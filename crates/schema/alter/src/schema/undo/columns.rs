@@ -62,10 +62,15 @@ impl Merge<'_> {
                 continue;
             };
             let converts = data_type(column) != data_type(now) || column.generated != now.generated;
+            // A later job may have converted the column back. Its type is then right, but its values are not.
+            let restores = |old: &&ColumnInfo| {
+                let retained = self.table.kept_column(old.id).filter(|_| !column.is_generated());
+                converts || retained.is_some_and(|retained| retained.job == self.target.job)
+            };
             let old_id = versions
                 .before
                 .get(merged.lineage)
-                .filter(|_| converts)
+                .filter(restores)
                 .map_or(0, |old| old.id);
             let position = position.filter(|_| moved.contains(&merged.lineage));
             self.actions
@@ -154,8 +159,7 @@ impl Merge<'_> {
             ..versions.now.clone()
         };
         // The values that an expression has replaced can return only in their own type.
-        let regains_values =
-            !versions.before.is_generated() && versions.after.is_generated() && versions.now.is_generated();
+        let regains_values = !versions.before.is_generated() && versions.after.is_generated();
         if regains_values && column.field_type != data_type(versions.before) {
             return Err(self.conflict("type", name));
         }
@@ -235,9 +239,9 @@ fn narrowest_clause(
     let differs_only_in = |change: &dyn Fn(&mut ColumnInfo)| {
         let mut changed = now.clone();
         change(&mut changed);
-        position.is_none() && changed == *column
+        position.is_none() && old_id == 0 && changed == *column
     };
-    if position.is_none() && now == column {
+    if differs_only_in(&|_| {}) {
         return None;
     }
     let only_default = differs_only_in(&|now| {

@@ -7,7 +7,7 @@ use super::snapshot::{Definition, ForeignKeyDefinition};
 use crate::error::Result;
 use crate::schema::foreign_key::generated_name_number;
 use crate::statement::AlterAction;
-use crate::statement::undo::ColumnRule;
+use crate::statement::undo::{ColumnRule, RestoredObject};
 
 impl Merge<'_> {
     pub(super) fn revert_checks(&mut self) -> Result<()> {
@@ -29,7 +29,9 @@ impl Merge<'_> {
                 check.definition.name = self.with_table_name("chk", &check.definition.name);
             }
             let rule = check.definition.enforced.then_some(ColumnRule::UniqueOrCheck);
-            if !check.is_restored || self.can_restore(&check.definition, rule)? {
+            if !check.is_restored
+                || self.can_restore(&check.definition, RestoredObject::Check(check.lineage), rule)?
+            {
                 checks.push(check);
             }
         }
@@ -73,7 +75,11 @@ impl Merge<'_> {
                 keys.push(key);
             } else if let Err(reason) = self.update_parent_names(&mut key.definition) {
                 self.skip_restore(&key.definition, reason)?;
-            } else if self.can_restore(&key.definition, Some(ColumnRule::ForeignKey))? {
+            } else if self.can_restore(
+                &key.definition,
+                RestoredObject::ForeignKey(key.lineage),
+                Some(ColumnRule::ForeignKey),
+            )? {
                 key.definition.spec.name = Some(self.with_table_name("ibfk", &key.definition.name()));
                 keys.push(key);
             }

@@ -8,7 +8,7 @@ use super::snapshot::{Definition, IndexDefinition, PRIMARY_KEY};
 use crate::error::Result;
 use crate::schema::retention::preserves_retained_indexes;
 use crate::schema::type_change::prefix_length_for;
-use crate::statement::undo::ColumnRule;
+use crate::statement::undo::{ColumnRule, RestoredObject};
 use crate::statement::{AlterAction, IndexPart, IndexSpec};
 
 /// Returns whether two key parts are on the same column or expression.
@@ -55,7 +55,9 @@ impl Merge<'_> {
                 true => Some(ColumnRule::NotNull),
                 false => spec.unique.then_some(ColumnRule::UniqueOrCheck),
             };
-            if !index.is_restored || self.can_restore(&index.definition, rule)? {
+            if !index.is_restored
+                || self.can_restore(&index.definition, RestoredObject::Index(index.lineage), rule)?
+            {
                 indexes.push(index);
             }
         }

@@ -11,7 +11,7 @@ use super::plan::{UndoPlan, cannot_undo_error};
 use super::snapshot::{Definition, Objects, TableChange, TableSnapshot};
 use crate::error::{DdlError, Result};
 use crate::schema::MAX_NAME_CHARS;
-use crate::statement::undo::{ColumnRule, RestoredIdentities, UndoTarget};
+use crate::statement::undo::{ColumnRule, RestoredIdentities, RestoredObject, UndoTarget};
 use crate::statement::{AlterAction, DdlStatement, JobWarning, TableName};
 
 /// The three versions of an object or attribute.
@@ -274,8 +274,16 @@ impl Merge<'_> {
     }
 
     /// Returns whether a dropped object that enforces `rule` can return.
-    pub(super) fn can_restore(&mut self, object: &impl Definition, rule: Option<ColumnRule>) -> Result<bool> {
-        let violation = rule.and_then(|rule| self.target.omission_reason(rule));
+    pub(super) fn can_restore(
+        &mut self,
+        object: &impl Definition,
+        id: RestoredObject,
+        rule: Option<ColumnRule>,
+    ) -> Result<bool> {
+        let target = self.target;
+        let violation = target
+            .omission_reason_of(id)
+            .or_else(|| target.omission_reason(rule?));
         match (object.missing_column(), violation) {
             (Some(column), _) => self.skip_restore(object, format!("column '{column}' no longer exists"))?,
             (_, Some(error)) if self.uses_restored_column(object) => self.skip_restore(object, error)?,

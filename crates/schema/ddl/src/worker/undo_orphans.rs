@@ -1,0 +1,90 @@
+//! Keeps an undo that rewrites a foreign key's column from leaving child rows without a parent.
+//!
+//! Writers enforce a foreign key only on the published values, so the new values are validated in the publish
+//! step, under its table lock. The lock also excludes the writers of the related tables.
+
+use ilmenite_alter::schema::SubJob;
+use ilmenite_alter::{DdlError, JobId, Result};
+use ilmenite_catalog::{ColumnId, TableId};
+use ilmenite_codec::key::{decode_record_handle, record_range};
+use ilmenite_error::code;
+use ilmenite_store::{KeyRange, KvBatch};
+use ilmenite_table::{OrphanRowFinder, stored_scan_options};
+
+use super::step::Step;
+
+/// The maximum number of rows of one child table that are validated, which bounds the duration of the lock.
+const MAX_CHILD_ROWS: usize = 100_000;
+
+impl Step<'_> {
+    /// Fails if the job is an undo, and the definitions that the step has written leave an orphan.
+    pub(super) async fn check_undo_leaves_no_orphan(&mut self) -> Result<()> {
+        let target = self.job.undo_target.as_ref();
+        let Some(undone) = target.filter(|target| target.checks_foreign_keys && !self.is_dry_run) else {
+            return Ok(());
+        };
+        let undone = undone.job;
+        let shadows = self
+            .job
+            .subjobs
+            .iter()
+            .filter(|subjob| subjob.shadow_of.is_some());
+        let rewritten: Vec<ColumnId> = shadows.filter_map(SubJob::added_column).collect();
+        let (_, table) = self.job_table().await?;
+        let keys = &table.foreign_keys;
+        let own = keys.own.iter().filter(|key| {
+            let mut columns = key.columns_in(&table).into_iter().flatten();
+            key.parent.is_some() && columns.any(|column| rewritten.contains(&column.id))
+        });
+        let children = keys.referred_by.iter();
+        let children = children.filter(|key| key.columns.iter().any(|id| rewritten.contains(id)));
+        let own = own.map(|key| (table.id, key.id));
+        for (child, key) in Vec::from_iter(own.chain(children.map(|key| (key.child.table, key.foreign_key))))
+        {
+            self.check_children(undone, child, key).await?;
+        }
+        Ok(())
+    }
+
+    async fn check_children(&mut self, undone: JobId, child: TableId, key: i64) -> Result<()> {
+        let Some((schema, child)) = self.names.find_by_id(self.txn, child).await? else {
+            return Ok(());
+        };
+        let finder = OrphanRowFinder::for_table(&child, true)?;
+        let Some((mut finder, key)) = finder.zip(child.foreign_keys.by_id(key)) else {
+            return Ok(());
+        };
+        let (store, ts) = (self.txn.store(), self.txn.start_ts());
+        let (mut batch, mut count) = (KvBatch::new(), 0);
+        for id in child.physical_ids() {
+            let (start, end) = record_range(id);
+            let mut scan = store.scan(KeyRange::new(start, end), ts, stored_scan_options())?;
+            while scan.next_batch(&mut batch).await? {
+                count += batch.len();
+                if count > MAX_CHILD_ROWS {
+                    let reason = format!(
+                        "it rewrites a column of foreign key '{}', which cannot be validated for more than \
+                         {MAX_CHILD_ROWS} rows; drop the foreign key first, or set foreign_key_checks = 0",
+                        key.name
+                    );
+                    return Err(DdlError::CannotUndo { id: undone, reason });
+                }
+                let rows = batch
+                    .iter()
+                    .map(|(key, row)| Ok((decode_record_handle(key)?, row.to_vec().into())));
+                let orphans = finder.all(store, ts, &rows.collect::<Result<Vec<_>>>()?).await?;
+                if let Some(orphan) = orphans.iter().find(|orphan| orphan.foreign_key == key.id) {
+                    let error = DdlError::no_referenced_row(&schema.name.original, &child.name, key);
+                    return Err(DdlError::Expression {
+                        code: code::no_referenced_row,
+                        message: format!(
+                            "{error}; after the undo, '{}' would have no parent",
+                            orphan.values
+                        ),
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+}
