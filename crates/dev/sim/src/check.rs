@@ -23,8 +23,6 @@ use crate::table::{self, Decoder, Values};
 
 /// The virtual time within which all jobs must finish after fault injection stops.
 const JOBS_END: Duration = Duration::from_secs(90);
-/// An upper bound on the virtual time between two lock attempts of a job.
-const LOCK_ATTEMPT_INTERVAL: Duration = Duration::from_secs(15);
 /// The time within which a cancelled job must finish when no clients are writing.
 const CANCEL_ENDS: Duration = Duration::from_secs(5);
 /// The time within which all data left by finished jobs must be cleaned up.
@@ -70,25 +68,8 @@ pub async fn indexes_equal_tables(sim: &Sim) {
 
 /// Waits for all jobs to finish after fault injection has stopped. Reports a violation and returns false on
 /// timeout.
-///
-/// No lock attempt can succeed while transactions overlap and outlast `ilmenite_ddl_max_block_ms`. A job that
-/// keeps making attempts must therefore finish only once the transactions are short.
 pub async fn jobs_end(sim: &Arc<Sim>) -> bool {
-    wait_for_jobs(sim, JOBS_END - LOCK_ATTEMPT_INTERVAL).await;
-    let lock_is_attempted = async {
-        let sees_lock = |node: &Arc<Node>| node.catalog.view().locks().next().is_some();
-        while !sim.nodes().iter().any(sees_lock) {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    tokio::select! {
-        biased;
-        () = wait_for_jobs(sim, LOCK_ATTEMPT_INTERVAL) => {}
-        () = lock_is_attempted => {
-            sim.long_transactions_stop.cancel();
-            wait_for_jobs(sim, JOBS_END).await;
-        }
-    }
+    wait_for_jobs(sim, JOBS_END).await;
     let stuck = live_jobs(sim);
     for job in &stuck {
         sim.violation(format!("JOB STUCK: {}", outline(job)));

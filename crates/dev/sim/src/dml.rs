@@ -106,7 +106,7 @@ async fn transaction(
         pins,
         tables: Vec::new(),
     };
-    let lingers = rng.random_bool(sim.settings.dml.lingers) && !sim.long_transactions_stop.is_cancelled();
+    let lingers = rng.random_bool(sim.settings.dml.lingers);
     let statements = rng.random_range(1..4);
     for _ in 0..statements {
         let number = rng.random_range(0..sim.settings.tables);

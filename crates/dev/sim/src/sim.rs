@@ -31,8 +31,6 @@ pub struct Sim {
     /// The number of acknowledged DML commits.
     pub commits: AtomicU64,
     pub writers_stop: CancellationToken,
-    /// Makes the DML clients continue with short transactions only.
-    pub long_transactions_stop: CancellationToken,
     pub ddl_stop: CancellationToken,
     /// Direct access to the store, without latency or injected faults.
     pub truth: StoreRef,
@@ -54,7 +52,6 @@ impl Sim {
             jobs: DdlClientActivity::default(),
             commits: AtomicU64::new(0),
             writers_stop: CancellationToken::new(),
-            long_transactions_stop: CancellationToken::new(),
             ddl_stop: CancellationToken::new(),
             truth,
         })

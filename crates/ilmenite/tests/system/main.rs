@@ -7,6 +7,7 @@ mod change_kinds;
 mod cluster;
 mod import;
 mod interrupt;
+mod job_progress;
 mod kill;
 mod migration;
 mod online;

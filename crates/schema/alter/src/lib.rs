@@ -18,6 +18,7 @@ mod failure;
 mod ids;
 mod import;
 pub mod schema;
+mod settings;
 mod statement;
 
 pub use error::{CommentedObject, DdlError, Result};
@@ -25,11 +26,12 @@ pub use failure::{BuildFailure, Conflict};
 pub use ids::JobId;
 pub use import::{ImportInto, ImportJobState, OnDuplicate, SourceFile};
 pub use schema::ReversibleChange;
+pub use settings::{ForcePolicy, JobOrigin, JobSettings, VerifyLevel};
 pub use statement::program::{EventChange, ProgramAction, ProgramChange, TriggerPosition};
 pub use statement::properties::InvolvedObject;
 pub use statement::undo::UndoTarget;
 pub use statement::{
     AdoptTable, AdoptTables, AlterAction, ColumnPosition, CreateTable, CreateView, DdlStatement,
-    ForeignKeySpec, IndexPart, IndexSpec, JobChange, JobOrigin, JobOutcome, JobRequest, JobSettings,
-    JobWarning, NewDatabase, PartitionChange, SequenceOptions, TableName, VerifyLevel,
+    ForeignKeySpec, IndexPart, IndexSpec, JobChange, JobOutcome, JobRequest, JobWarning, NewDatabase,
+    PartitionChange, SequenceOptions, TableName,
 };

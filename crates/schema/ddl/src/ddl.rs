@@ -4,7 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use ilmenite_alter::{DdlError, DdlStatement, JobChange, JobId, JobOrigin, JobOutcome, JobRequest, Result};
+use ilmenite_alter::{
+    DdlError, DdlStatement, ForcePolicy, InvolvedObject, JobChange, JobId, JobOrigin, JobOutcome, JobRequest,
+    Result,
+};
 use ilmenite_base::{ErrorClass, RetryPolicy};
 use ilmenite_catalog::{Catalog, Topic};
 use ilmenite_store::StoreRef;
@@ -13,6 +16,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::followed::{FollowedTables, admit};
+use crate::host::JobHost;
 use crate::job::{Job, JobStage, JobState, JobStore, Rollback};
 use crate::preview::Simulation;
 use crate::preview::import::{ImportPreview, preview_import};
@@ -84,6 +88,7 @@ impl Ddl {
             throttler: BuildThrottler::new(config.catalog.clone(), config.backfill.config.memory.clone()),
             changed: config.catalog.notifier(Topic::Jobs),
             preflight: PreflightRequests::new(config.backfill.clone(), config.tasks.clone()),
+            host: Default::default(),
             ended: Default::default(),
             to_reap: Default::default(),
             rows: JobStore::new(config.store.clone()),
@@ -142,6 +147,12 @@ impl Ddl {
     pub fn set_shuffle_transport(&self, transport: Arc<dyn ShuffleTransport>) {
         // A node has only one transport, so a second registration is ignored.
         let _known = self.worker.backfill.transport.set(transport);
+    }
+
+    /// Registers the node's SQL layer.
+    pub fn set_host(&self, host: Arc<dyn JobHost>) {
+        // A node has only one SQL layer, so a second registration is ignored.
+        let _known = self.worker.host.set(host);
     }
 
     /// Returns this node's backfill engine.
@@ -238,6 +249,31 @@ impl Ddl {
                 ended.ok_or(DdlError::JobNotFound { id }).map(Some)
             }
         }
+    }
+
+    /// Waits for the jobs that are changing `table` now, and returns whether there were any. It does not wait for
+    /// a job that only an operator can continue, nor for the jobs after that one.
+    pub fn wait_for_jobs_on<'a>(&'a self, table: &'a InvolvedObject) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
+            let (mut changed, mut last) = (self.worker.changed.subscribe(), None);
+            loop {
+                changed.mark_seen();
+                let jobs = self.worker.rows.jobs().await?;
+                let involves = |job: &&Job| job.involving.iter().any(|object| object.conflicts_with(table));
+                let mut jobs = Vec::from_iter(jobs.iter().map(|stored| &stored.value).filter(involves));
+                last = last.or(jobs.last().map(|job| job.id));
+                jobs.retain(|job| Some(job.id) <= last);
+                if jobs.is_empty()
+                    || jobs
+                        .iter()
+                        .any(|job| job.is_postponed() || job.state == JobState::Paused)
+                {
+                    self.worker.catalog.refresh().await?;
+                    return Ok(last.is_some());
+                }
+                let _ = tokio::time::timeout(self.worker.poll, changed.notified()).await;
+            }
+        })
     }
 
     /// Submits a schema change and waits for its outcome.
@@ -360,6 +396,29 @@ impl Ddl {
             },
         )
         .await
+    }
+
+    /// Implements ADMIN FORCE DDL JOBS. From now on, the job kills the connections whose transactions block it.
+    /// With `only_user`, the command fails if another user's transaction is among them.
+    pub async fn force(&self, id: JobId, only_user: Option<String>) -> Result<()> {
+        let force = ForcePolicy {
+            after_seconds: 0,
+            only_user,
+        };
+        let mut blockers = self.blockers().await?.into_iter().filter(|row| row.job_id == id);
+        if let Some(row) =
+            blockers.find(|row| row.blocker.connection_id != 0 && !force.covers(&row.blocker.user))
+        {
+            return Err(ilmenite_error::Error::kill_denied(row.blocker.connection_id).into());
+        }
+        let edit = |job: &mut Job| {
+            job.force = Some(force.clone());
+            Ok(())
+        };
+        let results = self
+            .update_jobs(&[id], cannot_alter_finished, |_| false, edit)
+            .await;
+        results.into_iter().try_for_each(|(_, result)| result)
     }
 
     /// Implements ADMIN ALTER DDL JOBS. The new settings take effect within a second.

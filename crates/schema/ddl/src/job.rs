@@ -24,7 +24,7 @@ pub use stage::JobStage;
 
 use ilmenite_alter::schema::SubJob;
 use ilmenite_alter::{
-    Conflict, DdlError, DdlStatement, InvolvedObject, JobId, JobOrigin, JobSettings, JobWarning,
+    Conflict, DdlError, DdlStatement, ForcePolicy, InvolvedObject, JobId, JobOrigin, JobSettings, JobWarning,
 };
 use ilmenite_catalog::{SchemaId, SchemaState, SchemaVersion, SessionId, TableId, TableInfo};
 use ilmenite_store::Timestamp;
@@ -179,6 +179,9 @@ pub struct Job {
     #[serde(rename = "involving_schema_info")]
     pub involving: Vec<InvolvedObject>,
     pub query: String,
+    /// The session settings with which `query` is translated again when the job starts, as opaque text.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub session_settings: Option<String>,
     #[serde(rename = "reorg_meta", default)]
     pub reorg: ReorgMeta,
     #[serde(rename = "warning", default)]
@@ -242,9 +245,15 @@ pub struct Job {
     /// The time limit for each wait for transactions, in seconds (`lock_wait_timeout`).
     #[serde(default)]
     pub lock_wait_seconds: Option<u64>,
-    /// The longest time for which the job's table locks may delay a statement (`ilmenite_ddl_max_block_ms`).
+    /// The time for which a lock attempt may at first delay a statement (`ilmenite_ddl_max_block_ms`).
     #[serde(default = "default_max_block_ms")]
     pub max_block_ms: u64,
+    /// The time to which lock attempts may be lengthened, or 0 if `max_block_ms` is a hard bound.
+    #[serde(default)]
+    pub block_ceiling_ms: u64,
+    /// The rule by which the job ends blocking transactions, if it does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub force: Option<ForcePolicy>,
     /// The session that submitted the job.
     #[serde(default)]
     pub session: Option<SessionId>,
@@ -356,6 +365,7 @@ impl Job {
         // A replica needs the change for the rows that follow it, and an undo is expected to take effect.
         let postpones = settings.postpones && !settings.origin.is_replicated() && settings.undoes.is_none();
         let announces = settings.announces && !statement.changes_only_locks();
+        let force = settings.force.clone().filter(|_| !statement.changes_only_locks());
         Job {
             id,
             kind: JobType::from_statement(&statement),
@@ -372,6 +382,7 @@ impl Job {
             subjobs: Vec::new(),
             involving,
             query,
+            session_settings: settings.session_settings.clone(),
             reorg: ReorgMeta {
                 concurrency: settings.concurrency,
                 batch_size: settings.batch_size,
@@ -407,6 +418,8 @@ impl Job {
             skip_wait: false,
             lock_wait_seconds: settings.lock_wait_seconds,
             max_block_ms: settings.max_block_ms,
+            block_ceiling_ms: settings.block_ceiling_ms,
+            force,
             session: settings.session.clone(),
             submitted_by: settings.submitted_by.clone(),
             baseline_p99_micros: None,

@@ -23,6 +23,7 @@ mod estimate;
 mod events;
 mod followed;
 mod history;
+mod host;
 mod job;
 mod preview;
 mod progress;
@@ -40,6 +41,7 @@ pub use estimate::sample::RowCountSource;
 pub use estimate::{BuildEstimate, EstimatedIndex, ImportEstimate};
 pub use events::DelayTracker;
 pub use followed::FollowedTables;
+pub use host::JobHost;
 pub use ilmenite_backfill::preflight::ValidationOutcome;
 pub use ilmenite_backfill::shuffle::ShuffleTransport;
 pub use ilmenite_backfill::{

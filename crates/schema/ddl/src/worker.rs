@@ -19,6 +19,7 @@ mod driver;
 pub(crate) mod dry_run;
 mod exchange;
 mod failure;
+mod force;
 mod foreign_keys;
 mod global_index_cleanup;
 mod import;
@@ -51,16 +52,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use ilmenite_alter::{DdlError, JobId, Result};
+use ilmenite_alter::{DdlError, ForcePolicy, JobId, Result};
 use ilmenite_base::{Notifier, RetryPolicy, Subscription};
 use ilmenite_catalog::{Catalog, OwnerService, OwnerTerm, ServiceResult, TableId, Topic};
 use ilmenite_store::rows::StoredMetadataRow;
 use ilmenite_store::{StoreRef, Timestamp};
 use ilmenite_task::Tasks;
 use parking_lot::Mutex;
+use tokio::sync::SetOnce;
 use tokio_util::sync::CancellationToken;
 
 use crate::estimate::Estimator;
+use crate::host::JobHost;
 use crate::job::{Job, JobStage, JobState, JobStore};
 
 /// The maximum number of concurrent jobs that change only metadata. `MAX_REORG_JOBS` is the limit for jobs
@@ -76,6 +79,8 @@ pub(crate) struct Worker {
     pub backfill: Arc<ilmenite_backfill::Backfill>,
     pub preflight: Arc<ilmenite_backfill::preflight::PreflightRequests>,
     pub throttler: Arc<crate::throttle::BuildThrottler>,
+    /// The node's SQL layer, which starts after the worker.
+    pub host: SetOnce<Arc<dyn JobHost>>,
     pub rows: JobStore,
     pub retry: RetryPolicy,
     pub poll: Duration,
@@ -109,6 +114,7 @@ pub(crate) struct RunningJob {
 pub(crate) struct RunningJobStatus {
     /// The job state that the driver last read from the job's row.
     pub seen: JobState,
+    pub seen_force: Option<ForcePolicy>,
     /// The transactions and nodes that the job is waiting for.
     pub blockers: Vec<ilmenite_catalog::Blocker>,
 }
@@ -117,6 +123,16 @@ impl RunningJob {
     /// Interrupts the driver's current wait, so that it reads the job's row again.
     pub(crate) fn interrupt(&self) {
         self.interrupt.lock().cancel();
+    }
+
+    /// Returns whether a transaction blocks the job. An unresponsive node does not count, because the wait for it
+    /// ends when its lease expires.
+    fn waits_for_transaction(&self) -> bool {
+        self.status
+            .lock()
+            .blockers
+            .iter()
+            .any(|blocker| blocker.connection_id != 0)
     }
 
     /// Returns a fresh interrupt token for the driver's next iteration. It must be called before the job's
@@ -202,8 +218,8 @@ impl Worker {
                 // once, so that it can still back off between retries while it carries out the command.
                 if matches!(job.state, JobState::Cancelling | JobState::Pausing) {
                     self.interrupt_unless_seen(job.id, job.state);
-                } else if job.waits_for_window(now).is_some()
-                    && let Some(live) = self.live.lock().get(&job.id)
+                } else if let Some(live) = self.live.lock().get(&job.id)
+                    && (job.waits_for_window(now).is_some() || live.status.lock().seen_force != job.force)
                 {
                     live.interrupt();
                 }
@@ -255,7 +271,9 @@ impl Worker {
                     (MAX_GENERAL_JOBS, false)
                 };
                 let in_pool = |s: &&StoredMetadataRow<Job>| {
-                    running.contains(&s.value.id) && s.value.is_reorg() == same_pool
+                    running.contains(&s.value.id)
+                        && s.value.is_reorg() == same_pool
+                        && !self.is_blocked(s.value.id)
                 };
                 if !bypasses_pool_limit && jobs.iter().filter(in_pool).count() >= max {
                     continue;
@@ -265,6 +283,15 @@ impl Worker {
             self.start(job.id, term.clone(), is_unstarted);
         }
         Ok(())
+    }
+
+    /// Returns whether a job that this node drives is waiting for a transaction. Such a job uses no resources, so
+    /// it does not count towards the limits on concurrent jobs.
+    fn is_blocked(&self, id: JobId) -> bool {
+        self.live
+            .lock()
+            .get(&id)
+            .is_some_and(|live| live.waits_for_transaction())
     }
 
     /// Cancels a queued job that has waited for earlier jobs or table locks longer than its

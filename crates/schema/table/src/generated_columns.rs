@@ -176,6 +176,15 @@ impl CompiledGeneratedColumn {
         Ok(value)
     }
 
+    /// Returns whether the column remains only until its indexes have been removed.
+    fn is_unread(&self) -> bool {
+        self.replaced_state == Some(SchemaState::DeleteOnly)
+    }
+
+    fn value_or_null(&self, row: &[Datum]) -> Datum {
+        self.value(row, &EvalContext::for_tables()).unwrap_or(Datum::Null)
+    }
+
     /// Translates an evaluation error to the one that MySQL reports for an expression index.
     fn to_index_error(&self, error: ilmenite_error::Error, row: u64) -> ilmenite_error::Error {
         match (&self.index, error.code) {
@@ -352,9 +361,7 @@ impl RowExpressions {
                 true if row[column.position] != Datum::Null && has_same_inputs() => continue,
                 false if column.replaced_state.is_some() && has_same_inputs() => continue,
                 // No transaction reads the column any longer, so it must not reject the row.
-                false if column.replaced_state == Some(SchemaState::DeleteOnly) => column
-                    .value(row, &EvalContext::for_tables())
-                    .unwrap_or(Datum::Null),
+                _ if column.is_unread() => column.value_or_null(row),
                 // Always convert strictly for a column whose type is changing. Queries see the unconverted
                 // value until the type change completes, so the data loss from a lenient conversion would go
                 // unnoticed when the row is written.
@@ -396,6 +403,7 @@ impl RowExpressions {
         }
         for column in self.columns.iter().filter(|column| is_missing(column.position)) {
             row[column.position] = match column.is_shadow {
+                _ if column.is_unread() => column.value_or_null(row),
                 true => column.value(row, &crate::type_change::strict_context(1))?,
                 false => column.value(row, &context)?,
             };

@@ -85,6 +85,13 @@ pub(crate) async fn run(
         Admin::ResumeJobs(ids) => job_results(ctx.engine.ddl.resume(ids).await).send(sink).await,
         Admin::CompleteJobs(ids) => complete(ctx, ids).await?.send(sink).await,
         Admin::UndoJobs(ids) => job_results(undo::undo_jobs(ctx, ids).await?).send(sink).await,
+        Admin::ForceJobs(ids) => {
+            let mut results = Vec::with_capacity(ids.len());
+            for id in ids {
+                results.push((*id, ctx.engine.ddl.force(*id, ctx.kills_only()).await));
+            }
+            job_results(results).send(sink).await
+        }
         Admin::AlterJob {
             id,
             thread,
@@ -148,6 +155,7 @@ async fn check_privileges(ctx: &SessionContext, statement: &Admin) -> Result<()>
         | Admin::PauseJobs(ids)
         | Admin::ResumeJobs(ids)
         | Admin::CompleteJobs(ids)
+        | Admin::ForceJobs(ids)
         | Admin::UndoJobs(ids) => {
             for id in ids {
                 ctx.statement.check()?;

@@ -5,6 +5,7 @@ mod alter;
 mod collation_note;
 mod column;
 mod create;
+mod deferred;
 mod definer;
 mod definitions;
 mod dependents;
@@ -23,6 +24,7 @@ mod replicated;
 mod row_order;
 mod run;
 mod sequence;
+mod session_settings;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -43,6 +45,7 @@ use create::create_table;
 use index::index_spec;
 
 pub(crate) use column::with_sequences_of;
+pub(crate) use deferred::SqlHost;
 pub(crate) use definer::check_definer;
 pub(crate) use fulltext::read_stopword_table;
 pub(crate) use partition::check_partitions_named;
@@ -50,9 +53,7 @@ pub(crate) use preview::{FindingKind, PreviewRow, Previewer, in_the_way, preview
 pub(crate) use privileges::check_ddl_privileges;
 pub(crate) use programs::{nothing_to_drop, routine_kind};
 pub(crate) use replicated::SourceTranslator;
-pub(crate) use run::{
-    job_settings, run, run_request, submit, submit_and_wait, table_with, translated, wait_for_end,
-};
+pub(crate) use run::{job_settings, run, submit, submit_and_wait, table_with, translated, wait_for_end};
 
 /// The session settings and schema that DDL translation depends on.
 pub(crate) struct TranslateContext<'a> {

@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use ilmenite_base::redact::redact_uri;
 use ilmenite_catalog::Settings;
@@ -29,7 +31,7 @@ use crate::storage::{StorageAccess, open_storage};
 enum PendingAssignment {
     Session {
         at: usize,
-        text: String,
+        text: Arc<str>,
     },
     Global {
         at: usize,
@@ -124,7 +126,10 @@ async fn prepare(
                     ctx.check(Privilege::SystemVariablesAdmin, "", "")?;
                     PendingAssignment::Global { at, text }
                 } else {
-                    PendingAssignment::Session { at, text }
+                    PendingAssignment::Session {
+                        at,
+                        text: text.into(),
+                    }
                 });
             }
         }
@@ -152,8 +157,8 @@ fn limit_to_next_transaction(ctx: &SessionContext, changes: &mut Vec<PendingAssi
         return Err(Error::bug("a transaction characteristic has no session value"));
     };
     let (isolation, read_only) = match VARIABLES[at].name {
-        "transaction_isolation" => (Some(text), None),
-        _ => (None, Some(text == "ON")),
+        "transaction_isolation" => (Some(text.to_string()), None),
+        _ => (None, Some(&*text == "ON")),
     };
     changes.push(PendingAssignment::NextTransaction { isolation, read_only });
     Ok(())
@@ -163,7 +168,7 @@ fn session(changes: &mut Vec<PendingAssignment>, name: &str, text: &str) {
     if let Some(at) = position(name) {
         changes.push(PendingAssignment::Session {
             at,
-            text: text.to_string(),
+            text: text.into(),
         });
     }
 }
@@ -230,7 +235,7 @@ async fn variable(
                 true => PendingAssignment::GlobalDefault { at },
                 false => PendingAssignment::Session {
                     at,
-                    text: ctx.vars.default_of(&ctx.engine.globals, at).to_string(),
+                    text: ctx.vars.default_of(&ctx.engine.globals, at),
                 },
             });
         }
@@ -287,13 +292,19 @@ async fn variable(
         changes.push(if global {
             PendingAssignment::Global { at, text }
         } else {
-            PendingAssignment::Session { at, text }
+            PendingAssignment::Session {
+                at,
+                text: text.into(),
+            }
         });
     }
     changes.push(if global {
         PendingAssignment::Global { at, text }
     } else {
-        PendingAssignment::Session { at, text }
+        PendingAssignment::Session {
+            at,
+            text: text.into(),
+        }
     });
     Ok(())
 }
@@ -411,7 +422,7 @@ pub(crate) async fn set_by_hints(
     }
     for change in changes {
         if let PendingAssignment::Session { at, text } = change {
-            ctx.vars.set(at, &text);
+            ctx.vars.set(at, text);
         }
     }
     ctx.memory.set_quota(ctx.vars.mem_quota_query_bytes);
@@ -451,12 +462,12 @@ async fn apply(ctx: &mut SessionContext, change: PendingAssignment) -> Result<()
     match change {
         PendingAssignment::Session { at, text } => {
             let name = VARIABLES[at].name;
-            if name == "autocommit" && text == "ON" && !ctx.vars.autocommit {
+            if name == "autocommit" && &*text == "ON" && !ctx.vars.autocommit {
                 // Enabling autocommit commits the open transaction.
                 ctx.txn.commit_open().await?;
             }
             ctx.txn.forget_next_of(name);
-            ctx.vars.set(at, &text);
+            ctx.vars.set(at, text);
         }
         PendingAssignment::Global { at, text } => set_global(ctx, at, Some(&text)).await?,
         PendingAssignment::GlobalDefault { at } => set_global(ctx, at, None).await?,

@@ -8,7 +8,7 @@ use ilmenite_error::Result;
 use ilmenite_infoschema::SystemTables;
 use ilmenite_session::{NodeServices, NodeServicesConfig};
 
-use crate::ddl_translate::SourceTranslator;
+use crate::ddl_translate::{SourceTranslator, SqlHost};
 use crate::programs::ProgramRunner;
 use crate::replication::gtids;
 use crate::replication::internal_session::InternalSessions;
@@ -20,6 +20,7 @@ pub fn open(config: NodeServicesConfig) -> BoxFuture<'static, Result<Arc<NodeSer
         let role = config.role;
         let services = NodeServices::open(config, &SystemTables).await?;
         gtids::install(&services);
+        SqlHost::install(&services);
         services.programs.get_or_init(|| Arc::new(ProgramRunner));
         if role == NodeRole::Sql {
             ilmenite_replica::start(&services, Arc::new(SourceTranslator)).await?;

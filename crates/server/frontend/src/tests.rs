@@ -51,6 +51,7 @@ mod program_objects;
 mod program_privileges;
 mod program_transfer;
 mod pruning;
+mod queued_jobs;
 mod random_queries;
 mod replicated_ddl;
 mod row_validity;

@@ -146,6 +146,47 @@ impl NodeServices {
         }
     }
 
+    /// Kills a connection on any node, or only its statement. With `only_of`, it must be that user's.
+    pub async fn kill_anywhere(&self, id: u64, query_only: bool, only_of: Option<String>) -> Result<()> {
+        let kill = Kill {
+            id,
+            query_only,
+            only_of,
+        };
+        let mut killed = self.kill(&kill);
+        if killed == KillOutcome::Unknown
+            && let Some(number) = ConnectionIds::node_of(id)
+        {
+            killed = self.kill_elsewhere(number, kill).await?;
+        }
+        match killed {
+            KillOutcome::Done => Ok(()),
+            KillOutcome::Unknown => Err(Error::no_such_thread(id)),
+            KillOutcome::Denied => Err(Error::kill_denied(id)),
+        }
+    }
+
+    async fn kill_elsewhere(&self, number: u16, kill: Kill) -> Result<KillOutcome> {
+        let catalog = &self.catalog;
+        let mut nodes = catalog.live_nodes().await?;
+        nodes.retain(|node| node.number == number && node.id != catalog.node_id());
+        let Some(node) = nodes.first() else {
+            return Ok(KillOutcome::Unknown);
+        };
+        let answers = self.ask(&nodes, &NodeRequest::Kill(kill)).await?;
+        let killed = answers.get(&node.id).and_then(|a| serde_json::from_str(a).ok());
+        killed.ok_or_else(|| {
+            let address = &node.address;
+            Error::other(
+                ErrorClass::Transient,
+                format!(
+                    "node {address}, which serves the connection, did not respond to KILL; the connection \
+                     may still be running"
+                ),
+            )
+        })
+    }
+
     fn kill(&self, kill: &Kill) -> KillOutcome {
         let Some(session) = self.registry.get(kill.id) else {
             return KillOutcome::Unknown;
@@ -198,47 +239,21 @@ impl SessionContext {
         (!sees_all).then_some(&self.user)
     }
 
+    /// Returns the user whose connections this session may kill, or `None` if it may kill those of all users.
+    pub fn kills_only(&self) -> Option<String> {
+        let may_kill_all = self.check(Privilege::ConnectionAdmin, "", "").is_ok();
+        (!may_kill_all).then(|| self.user.clone())
+    }
+
     /// Runs KILL for a connection on any node. Fails with error 1094 if the connection does not exist, or
     /// 1095 if the user may not kill it.
     pub async fn kill(&self, id: u64, query_only: bool) -> Result<()> {
-        let may_kill_all = self.check(Privilege::ConnectionAdmin, "", "").is_ok();
-        let kill = Kill {
-            id,
-            query_only,
-            only_of: (!may_kill_all).then(|| self.user.clone()),
-        };
-        let mut killed = self.engine.kill(&kill);
-        if killed == KillOutcome::Unknown
-            && let Some(number) = ConnectionIds::node_of(id)
-        {
-            killed = self.interruptible(self.kill_elsewhere(number, kill)).await?;
+        let killing = self.engine.kill_anywhere(id, query_only, self.kills_only());
+        match self.engine.registry.get(id) {
+            // A session that kills itself must still get its outcome.
+            Some(_) => killing.await,
+            None => self.interruptible(killing).await,
         }
-        match killed {
-            KillOutcome::Done => Ok(()),
-            KillOutcome::Unknown => Err(Error::no_such_thread(id)),
-            KillOutcome::Denied => Err(Error::kill_denied(id)),
-        }
-    }
-
-    async fn kill_elsewhere(&self, number: u16, kill: Kill) -> Result<KillOutcome> {
-        let catalog = &self.engine.catalog;
-        let mut nodes = catalog.live_nodes().await?;
-        nodes.retain(|node| node.number == number && node.id != catalog.node_id());
-        let Some(node) = nodes.first() else {
-            return Ok(KillOutcome::Unknown);
-        };
-        let answers = self.engine.ask(&nodes, &NodeRequest::Kill(kill)).await?;
-        let killed = answers.get(&node.id).and_then(|a| serde_json::from_str(a).ok());
-        killed.ok_or_else(|| {
-            let address = &node.address;
-            Error::other(
-                ErrorClass::Transient,
-                format!(
-                    "node {address}, which serves the connection, did not respond to KILL; the connection \
-                     may still be running"
-                ),
-            )
-        })
     }
 
     /// Ends the running binary log dumps of `client` on all nodes that respond.

@@ -156,6 +156,8 @@ pub(crate) const VARIABLES: &[VarDef] = &[
     fixed("hostname", Text, ""),
     session("identity", uint(0, u64::MAX), "0").computed(),
     both("ilmenite_ddl_async", Bool, "OFF"),
+    both("ilmenite_ddl_block_ceiling_ms", uint(1, 31_536_000_000), "10000"),
+    both("ilmenite_ddl_force_after", uint(0, 31_536_000), "0"),
     global("ilmenite_ddl_history_days", uint(0, 36_500), "0"),
     both("ilmenite_ddl_manual_recovery", Bool, "OFF"),
     both("ilmenite_ddl_max_block_ms", uint(1, 31_536_000_000), "500"),

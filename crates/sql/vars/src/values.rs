@@ -420,13 +420,20 @@ impl SessionVars {
     }
 
     /// Sets a session value, which must already be normalized.
-    pub fn set(&mut self, at: usize, value: &str) {
+    pub fn set(&mut self, at: usize, value: impl Into<Arc<str>>) {
         self.own.insert(at, value.into());
         let typed = TypedVars::of(|name| match position(name) {
             Some(at) => self.session_value(at),
             None => Arc::from(""),
         });
         self.typed = typed;
+    }
+
+    /// Returns whether a user has assigned the variable in this session or globally, even if to its default value.
+    /// An assignment of DEFAULT does not count.
+    pub fn is_assigned(&self, globals: &Globals, name: &str) -> bool {
+        // A built-in default is only ever shared, and never copied.
+        position(name).is_some_and(|at| !Arc::ptr_eq(&self.session_value(at), &globals.base[at]))
     }
 
     /// Sets a session value by name, without validating it.

@@ -149,6 +149,7 @@ pub enum Admin {
     CompleteJobs(Vec<i64>),
     /// ADMIN UNDO DDL JOBS.
     UndoJobs(Vec<i64>),
+    ForceJobs(Vec<i64>),
     AlterJob {
         id: i64,
         thread: Option<sql::Expr>,

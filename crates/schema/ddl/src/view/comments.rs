@@ -12,6 +12,8 @@ use crate::progress::JobProgress;
 const LAST_ERROR: &str = "last error";
 const BLOCKED: &str = "blocked by connection";
 const ERROR: &str = "error";
+/// The age of a blocking transaction from which the comment says how to end it.
+const ADVICE_AFTER_MS: u64 = 10_000;
 /// Prefixes of the comments that can contain other users' data.
 const PRIVATE_COMMENTS: [&str; 3] = [LAST_ERROR, BLOCKED, ERROR];
 
@@ -99,6 +101,15 @@ pub(super) fn comments(
             b.table,
             b.age_ms / 1000,
             b.statement
+        ));
+    }
+    let is_long = |row: &BlockerRow| {
+        row.job_id == job.id && row.blocker.connection_id != 0 && row.blocker.age_ms >= ADVICE_AFTER_MS
+    };
+    if job.force.is_none() && job.state == JobState::Running && blockers.iter().any(is_long) {
+        parts.push(format!(
+            "ADMIN FORCE DDL JOBS {} ends the blocking transactions",
+            job.id
         ));
     }
     if !blocked_by.is_empty() {

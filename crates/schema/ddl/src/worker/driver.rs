@@ -15,13 +15,15 @@ use super::lock_attempts::WaitHistory;
 use super::outcome::{StepAction, StepError, StepResult};
 use super::{RunningJob, Worker};
 use crate::job::{
-    EventKind, Job, JobStage, JobState, Rollback, history_key, job_key, source_key, storage_key,
+    EventKind, Job, JobStage, JobState, JobType, Rollback, history_key, job_key, source_key, storage_key,
 };
 
 /// The delay before rereading a job's row that was changed concurrently.
 const CONFLICT_PAUSE: Duration = Duration::from_millis(5);
 /// The time that an interrupted step has to notice the interrupt, before it is abandoned.
 const INTERRUPT_GRACE: Duration = Duration::from_secs(3);
+/// The time for which one attempt of a step waits for the node's SQL layer to start.
+const HOST_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Worker {
     /// Runs a job's steps until the job finishes or pauses, or the owner's term ends. `is_unstarted` means
@@ -46,6 +48,7 @@ impl Worker {
             };
             let job = &stored.value;
             live.status.lock().seen = job.state;
+            live.status.lock().seen_force.clone_from(&job.force);
             if is_unstarted
                 && job.stage == JobStage::Begin
                 && !matches!(job.state, JobState::Cancelling | JobState::Pausing)
@@ -128,8 +131,8 @@ impl Worker {
             self.write(stored, next, term, StepAction::JobOnly).await?;
             return Ok(DriverControl::Next);
         }
-        self.wait_for_next_step(stored, term, live, waits, interrupt)
-            .await?;
+        // The first step of a rollback only lifts rules and stops adding entries, which is compatible with every
+        // earlier state. It does not wait for the previous version, so that a blocked job enforces nothing.
         if job.state == JobState::Cancelling {
             next.error.get_or_insert(DdlError::JobCancelled);
             self.stop_tasks(job, &DdlError::JobCancelled, term, interrupt)
@@ -137,6 +140,8 @@ impl Worker {
             self.write(stored, next, term, StepAction::BeginRollback).await?;
             return Ok(DriverControl::Next);
         }
+        self.wait_for_next_step(stored, term, live, waits, interrupt)
+            .await?;
         self.check_load_is_awaited(job).await?;
         next.retry = None;
         if next.real_start_ts.0 == 0 {
@@ -205,7 +210,8 @@ impl Worker {
         }
         match action {
             StepAction::Begin if job.stage == JobStage::Begin => {
-                self.wait_for_earlier(job, live, interrupt).await?
+                self.wait_for_earlier(job, live, interrupt).await?;
+                self.resolve_statement(job).await?;
             }
             StepAction::StartBuild => {
                 let estimate = self.estimator().estimate_starting_build(job).await;
@@ -222,6 +228,24 @@ impl Worker {
             }
             _ => {}
         }
+        Ok(())
+    }
+
+    /// Translates the job's query against the present schema, because the jobs before it may have changed the
+    /// definitions from which the statement takes collations, types and names.
+    async fn resolve_statement(&self, job: &mut Job) -> StepResult<()> {
+        let Some(session) = &job.session_settings else {
+            return Ok(());
+        };
+        let Ok(host) = tokio::time::timeout(HOST_TIMEOUT, self.host.wait()).await else {
+            let (class, message) = (
+                ErrorClass::Transient,
+                "the node's SQL layer has not started".into(),
+            );
+            return Err(DdlError::Internal { class, message }.into());
+        };
+        job.statement = host.resolve(job, session, &self.catalog.view())?;
+        job.kind = JobType::from_statement(&job.statement);
         Ok(())
     }
 

@@ -4,8 +4,10 @@
 //! 2. If they do not end in time, it releases the locks, so that the queued statements run.
 //! 3. It waits for the blocking transactions without a lock, pauses, and tries again.
 //!
-//! An idle transaction therefore causes one failed attempt, however long it stays open. LOCK TABLES and the
-//! read-only mode are exempt, because their purpose is to block.
+//! An idle transaction therefore causes one failed attempt, however long it stays open. If transactions always
+//! overlap, no short attempt can succeed. After two failures in a row, the attempts are then lengthened to fit the
+//! transactions, up to the job's ceiling. LOCK TABLES and the read-only mode are exempt, because their purpose is
+//! to block.
 
 use std::time::Duration;
 
@@ -29,6 +31,9 @@ const MAX_PAUSE: Duration = Duration::from_secs(5);
 /// The limit on the factor by which attempts are extended for slow nodes, as a power of two.
 const MAX_DOUBLINGS: u32 = 14;
 
+/// The length of a lengthened attempt, as a multiple of the time that the blocking transactions have needed.
+const LENGTH_MARGIN: f64 = 1.5;
+
 /// The driver's memory of a job's waits. A new DDL owner starts without it.
 #[derive(Default)]
 pub(super) struct WaitHistory {
@@ -44,6 +49,14 @@ pub(super) struct WaitHistory {
     /// The number of consecutive attempts that failed only because nodes did not confirm the lock in time.
     /// Each doubles the length of the next, because the job could otherwise never finish.
     slow_attempts: u32,
+    /// The time that each of the last two attempts would have needed, or zero if that exceeds the ceiling.
+    needed: [Duration; 2],
+}
+
+/// Returns the time for which a lock attempt may wait, so that it ends within `bound_ms`.
+fn waiting_time(job: &Job, bound_ms: u64) -> Duration {
+    let release = Duration::from_millis(job.max_block_ms).mul_f64(1.0 - WAITING_SHARE);
+    Duration::from_millis(bound_ms).saturating_sub(release)
 }
 
 impl WaitHistory {
@@ -55,7 +68,20 @@ impl WaitHistory {
             .attempt
             .get_or_insert((job.last_schema_version, Instant::now()));
         self.first_attempt.get_or_insert(began);
-        began + Duration::from_millis(job.max_block_ms).mul_f64(WAITING_SHARE) * (1 << self.slow_attempts)
+        began + self.length(job)
+    }
+
+    fn length(&self, job: &Job) -> Duration {
+        // The shorter of the two times counts, so that a single long transaction lengthens no attempt.
+        let fitted = self.needed[0].min(self.needed[1]).mul_f64(LENGTH_MARGIN);
+        let short = waiting_time(job, job.max_block_ms) * (1 << self.slow_attempts);
+        fitted.min(waiting_time(job, job.block_ceiling_ms)).max(short)
+    }
+
+    /// Records that the transactions that blocked the last attempt ended `needed` after its start.
+    fn record_needed(&mut self, job: &Job, needed: Duration) {
+        let fits = needed <= waiting_time(job, job.block_ceiling_ms);
+        self.needed = [self.needed[1], if fits { needed } else { Duration::ZERO }];
     }
 
     fn fail(&mut self, blockers: &[Blocker]) {
@@ -71,6 +97,7 @@ impl WaitHistory {
     /// that always follows the end of one transaction would always meet the start of the client's next.
     fn pause(&mut self, job: &Job) -> Option<Duration> {
         let waited = self.failed_at.take()?.elapsed();
+        self.record_needed(job, self.attempt?.1.elapsed());
         let min_pause = Duration::from_millis(job.max_block_ms).clamp(MIN_PAUSE, MAX_PAUSE);
         let spread = if self.failures > 1 {
             (min_pause * 2 + waited).min(MAX_PAUSE)
@@ -122,4 +149,33 @@ impl Worker {
         }
         Ok(())
     }
+}
+
+#[cfg(test)]
+#[test]
+fn attempts_are_lengthened_only_for_repeated_transactions_that_fit_the_ceiling() {
+    use ilmenite_alter::{DdlStatement, JobSettings};
+    let length_ms = |block_ceiling_ms, needed_ms: &[u64]| {
+        let settings = JobSettings {
+            block_ceiling_ms,
+            ..JobSettings::default()
+        };
+        let job = Job::new(
+            1,
+            DdlStatement::LockAllTables,
+            String::new(),
+            &settings,
+            Default::default(),
+        );
+        let mut waits = WaitHistory::default();
+        for needed in needed_ms {
+            waits.record_needed(&job, Duration::from_millis(*needed));
+        }
+        (waits.length(&job).as_secs_f64() * 1000.0).round() as u64
+    };
+    assert_eq!(length_ms(10_000, &[5000]), 400);
+    assert_eq!(length_ms(10_000, &[5000, 2000]), 3000);
+    assert_eq!(length_ms(10_000, &[8000, 9000]), 9900);
+    assert_eq!(length_ms(10_000, &[2000, 60_000]), 400);
+    assert_eq!(length_ms(0, &[2000, 2000]), 400);
 }

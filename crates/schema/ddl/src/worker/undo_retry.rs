@@ -42,6 +42,8 @@ impl Worker {
             },
             lock_wait_seconds: job.lock_wait_seconds,
             max_block_ms: job.max_block_ms,
+            block_ceiling_ms: job.block_ceiling_ms,
+            force: job.force.clone(),
             session: job.session.clone(),
             submitted_by: job.submitted_by.clone(),
             by_administrator: job.by_administrator,

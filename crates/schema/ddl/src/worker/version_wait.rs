@@ -10,8 +10,8 @@ use super::outcome::{StepError, StepResult};
 use super::{RunningJob, Worker};
 use crate::job::Job;
 
-/// The interval at which to check for blocking transactions once `lock_wait_timeout` has elapsed.
-const BLOCKER_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval at which to check for blocking transactions once their time is up.
+pub(super) const BLOCKER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Worker {
     /// Waits until every node has loaded `version` and every transaction that uses an older version of
@@ -36,6 +36,7 @@ impl Worker {
             biased;
             waited = waiting => Some(waited),
             () = lock_wait_expires(job, since, live) => None,
+            never = self.kill_blockers(job, since, live) => match never {},
         };
         live.status.lock().blockers.clear();
         let Some(waited) = waited else {
@@ -107,9 +108,7 @@ async fn lock_wait_expires(job: &Job, since: Instant, live: &RunningJob) {
         return std::future::pending().await;
     };
     tokio::time::sleep(Duration::from_secs(seconds).saturating_sub(since.elapsed())).await;
-    // An unresponsive node does not count as a blocking transaction. The wait for such a node ends when its
-    // lease expires.
-    while !live.status.lock().blockers.iter().any(|b| b.connection_id != 0) {
+    while !live.waits_for_transaction() {
         tokio::time::sleep(BLOCKER_POLL_INTERVAL).await;
     }
 }

@@ -37,8 +37,8 @@ pub(super) fn default_settings(def: &IndexDef) -> Result<Option<Box<FulltextInfo
     })))
 }
 
-/// Replaces the default settings of the statement's new FULLTEXT indexes with those of the session.
-pub(super) async fn apply_settings(ctx: &SessionContext, statement: &mut DdlStatement) -> Result<()> {
+/// Returns the settings of the statement's new FULLTEXT indexes.
+pub(super) fn settings_in(statement: &mut DdlStatement) -> Vec<&mut FulltextInfo> {
     let mut specs: Vec<&mut IndexSpec> = Vec::new();
     match statement {
         DdlStatement::CreateTable(create) => specs.extend(&mut create.indexes),
@@ -51,7 +51,16 @@ pub(super) async fn apply_settings(ctx: &SessionContext, statement: &mut DdlStat
         }
         _ => {}
     }
-    if specs.iter().all(|spec| spec.fulltext.is_none()) {
+    specs
+        .into_iter()
+        .filter_map(|spec| spec.fulltext.as_deref_mut())
+        .collect()
+}
+
+/// Replaces the default settings of the statement's new FULLTEXT indexes with those of the session.
+pub(super) async fn apply_settings(ctx: &SessionContext, statement: &mut DdlStatement) -> Result<()> {
+    let all = settings_in(statement);
+    if all.is_empty() {
         return Ok(());
     }
     let stopwords = Box::pin(stopwords(ctx)).await?;
@@ -60,7 +69,7 @@ pub(super) async fn apply_settings(ctx: &SessionContext, statement: &mut DdlStat
         text.parse()
             .map_err(|_| Error::bug(format!("{name} is '{text}'")))
     };
-    for settings in specs.into_iter().filter_map(|spec| spec.fulltext.as_deref_mut()) {
+    for settings in all {
         settings.stopwords.clone_from(&stopwords);
         settings.parser = match settings.parser {
             FulltextParser::Words { .. } => FulltextParser::Words {

@@ -214,7 +214,7 @@ impl Previewer {
         if preview.tables.iter().any(|id| stored.table_by_id(*id).is_some()) {
             rows.extend(in_the_way(ctx, preview.tables.clone()).await?);
         }
-        rows.extend(lock_rows(ctx, &preview, &before, request.settings.max_block_ms));
+        rows.extend(lock_rows(ctx, &preview, &before, &request.settings));
         // An ALTER TABLE whose clauses are all ignored runs without a job.
         if !matches!(&request.statement, DdlStatement::AlterTable { actions, .. } if actions.is_empty()) {
             rows.extend(control_rows(&preview, &request.settings));
@@ -366,8 +366,15 @@ fn lock_rows(
     ctx: &SessionContext,
     preview: &DdlPreview,
     schema: &SchemaView,
-    bound_ms: u64,
+    settings: &JobSettings,
 ) -> Vec<PreviewRow> {
+    let (bound_ms, ceiling_ms) = (settings.max_block_ms, settings.block_ceiling_ms);
+    let longer = match ceiling_ms > bound_ms {
+        true => {
+            format!(", or {ceiling_ms} ms if transactions keep overlapping (ilmenite_ddl_block_ceiling_ms)")
+        }
+        false => String::new(),
+    };
     let mut locks = preview.locks.clone();
     locks.sort_by_key(|(table, mode)| (*table, *mode != LockMode::Write));
     locks.dedup_by_key(|(table, _)| *table);
@@ -387,7 +394,7 @@ fn lock_rows(
             LockMode::Read => ("a shared lock", "writes"),
         };
         let info = format!(
-            "takes {lock}; {waiting} wait for up to {bound_ms} ms per attempt (ilmenite_ddl_max_block_ms)"
+            "takes {lock}; {waiting} wait for up to {bound_ms} ms per attempt (ilmenite_ddl_max_block_ms){longer}"
         );
         Some(PreviewRow {
             finding: table.has_rows().then_some(FindingKind::Blocking),

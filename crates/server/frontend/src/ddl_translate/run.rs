@@ -1,12 +1,10 @@
 //! Executes a DDL statement: submits the job, waits for it and reports the result to the client.
 
-use std::sync::Arc;
-
 use ilmenite_alter::schema::build_table;
 use ilmenite_alter::{
-    AlterAction as Action, DdlError, DdlStatement, JobId, JobRequest, JobSettings, VerifyLevel,
+    AlterAction as Action, DdlError, DdlStatement, ForcePolicy, JobId, JobRequest, JobSettings, VerifyLevel,
 };
-use ilmenite_catalog::{ColumnInfo, SchemaView, TableInfo};
+use ilmenite_catalog::{ColumnInfo, TableInfo};
 use ilmenite_error::{Error, Result, WarningLevel};
 use ilmenite_executor::{ResultSink, StatementOutcome, StopReason};
 use ilmenite_expr::SqlMode;
@@ -15,28 +13,21 @@ use ilmenite_session::rowset::{RowSet, int_column};
 use ilmenite_session::statement::reorder_rows;
 use ilmenite_session::table_locks::renames_of;
 use ilmenite_session::{SessionContext, Warnings};
-use ilmenite_types::{Collation, DateFlags, Datum, portable_zone_name};
+use ilmenite_types::{Datum, portable_zone_name};
 use ilmenite_vars::Scope;
 
 use super::collation_note::note_binary_defaults_of_table;
 use super::create::create_table;
+use super::deferred::{depends_on_definition, settings_for_job, wait_for_earlier_jobs};
 use super::fulltext::apply_settings;
 use super::privileges::check_ddl_privileges;
 use super::programs::{run_program_ddl, translate_program};
 use super::progress::{beside, follow, report};
 use super::row_order::row_order;
+use super::session_settings::SessionSettings;
 use super::view::create_view;
 use super::{TranslateContext, translate};
 use crate::temporary_tables::change::run_own;
-
-/// Returns which zero and invalid dates `sql_mode` allows in column defaults.
-pub(super) fn date_flags(mode: SqlMode) -> DateFlags {
-    DateFlags {
-        zero_date: !(mode.is_strict() && mode.has(SqlMode::NO_ZERO_DATE)),
-        zero_in_date: !(mode.is_strict() && mode.has(SqlMode::NO_ZERO_IN_DATE)),
-        invalid_dates: mode.has(SqlMode::ALLOW_INVALID_DATES),
-    }
-}
 
 /// Translates a DDL statement, submits its job and waits for it. With `ilmenite_ddl_async`, ALTER TABLE
 /// returns the job id immediately. The caller has already committed the open transaction.
@@ -62,20 +53,28 @@ pub(crate) async fn run(
         submit_and_wait(ctx, statement).await?;
         return Ok(done(ctx, ddl));
     }
-    let view = ctx.schema();
-    let statement = job_statement(ctx, ddl).await?;
+    let session_settings = Box::pin(settings_for_job(ctx, ddl)).await?;
+    let warnings = ctx.warnings.clone();
+    let statement = match job_statement(ctx, ddl).await {
+        Err(error) if depends_on_definition(&error) && Box::pin(wait_for_earlier_jobs(ctx, ddl)).await? => {
+            ctx.warnings = warnings;
+            job_statement(ctx, ddl).await?
+        }
+        translated => translated?,
+    };
     if let DdlStatement::AlterTable { table, actions } = &statement
         && actions.is_empty()
     {
         // No clause changes anything, so no job is needed, but the table must still exist.
         let (schema, name) = (&table.schema.original, &table.table.original);
-        return match view.table(schema, name) {
+        return match ctx.schema().table(schema, name) {
             Some(_) => Ok(done(ctx, ddl)),
             None => Err(Error::no_such_table(schema, name)),
         };
     }
     ctx.table_locks.check_ddl(&statement)?;
     let mut request = request(ctx, statement)?;
+    request.settings.session_settings = session_settings;
     if asks_for_instant(ddl) {
         check_instant(&mut ctx.engine.ddl.simulate().await?, &request).await?;
     }
@@ -93,6 +92,9 @@ pub(crate) async fn run(
     }
     let (running, renames) = (ctx.statement.clone(), renames_of(&request.statement));
     beside(Box::pin(run_request(ctx, request)), report(&running, sink)).await?;
+    if matches!(ddl, Ddl::DropTables { .. }) {
+        ctx.table_locks.end_if_all_dropped(&ctx.engine.catalog.view());
+    }
     ctx.table_locks.follow(&renames);
     if let Ddl::DropDatabase { name, .. } = ddl
         && ctx
@@ -174,11 +176,11 @@ pub(super) fn with_warnings<T>(
     ctx: &mut SessionContext,
     work: impl FnOnce(&TranslateContext<'_>, &mut Warnings) -> Result<T>,
 ) -> Result<T> {
-    let view = ctx.schema();
-    let mut warnings = std::mem::take(&mut ctx.warnings);
-    let result = in_context(ctx, &view, |translate_ctx| work(translate_ctx, &mut warnings));
-    ctx.warnings = warnings;
-    result
+    let (view, settings) = (ctx.schema(), SessionSettings::new(ctx)?);
+    work(
+        &settings.context(&view, &ctx.temp_tables, &ctx.vars.time_zone)?,
+        &mut ctx.warnings,
+    )
 }
 
 /// Builds the OK response. For a table change it includes MySQL's count of copied rows, which is always
@@ -218,36 +220,6 @@ fn can_run_async(statement: &DdlStatement) -> bool {
         DdlStatement::AlterPartitions { .. } => true,
         _ => false,
     }
-}
-
-fn in_context<T>(
-    ctx: &SessionContext,
-    view: &Arc<SchemaView>,
-    work: impl FnOnce(&TranslateContext<'_>) -> Result<T>,
-) -> Result<T> {
-    let server_collation = ctx.variable("collation_server", Scope::Session)?;
-    let clustered_index = ctx.variable("tidb_enable_clustered_index", Scope::Session)?;
-    work(&TranslateContext {
-        database: ctx.database.as_deref(),
-        view,
-        temp_tables: &ctx.temp_tables,
-        server_collation: Collation::by_name(&server_collation)
-            .ok_or_else(|| Error::unknown_collation(&server_collation))?,
-        utf8mb4_collation: ctx.vars.utf8mb4_collation,
-        // On the source, a cast in an index had its character set's default collation.
-        connection_collation: match ctx.is_replicating {
-            true => ctx.vars.utf8mb4_collation,
-            false => ctx.vars.collation_connection,
-        },
-        dates: date_flags(ctx.vars.sql_mode),
-        now: ctx.now(),
-        time_zone: &ctx.vars.time_zone,
-        clustered_index: &clustered_index,
-        require_primary_key: ctx.vars.sql_require_primary_key,
-        generate_primary_key: &*ctx.variable("sql_generate_invisible_primary_key", Scope::Any)? == "ON",
-        engine_substitution: !ctx.vars.sql_mode.has(SqlMode::NO_ENGINE_SUBSTITUTION),
-        is_strict: ctx.vars.sql_mode.is_strict(),
-    })
 }
 
 /// Builds a job's settings from the session and global variables.
@@ -292,9 +264,21 @@ pub(crate) fn job_settings(ctx: &SessionContext) -> Result<JobSettings> {
         manual_recovery: &*ctx.variable("ilmenite_ddl_manual_recovery", Scope::Any)? == "ON",
         shuffles: globals.flag("ilmenite_ddl_shuffle"),
         max_block_ms: number("ilmenite_ddl_max_block_ms")?,
+        block_ceiling_ms: match ctx.vars.is_assigned(globals, "ilmenite_ddl_max_block_ms") {
+            true => 0,
+            false => number("ilmenite_ddl_block_ceiling_ms")?,
+        },
+        force: match number("ilmenite_ddl_force_after")? {
+            0 => None,
+            after_seconds => Some(ForcePolicy {
+                after_seconds,
+                only_user: ctx.kills_only(),
+            }),
+        },
         undo_seconds: number("ilmenite_ddl_undo_hours")? * 3600,
         lock_wait_seconds: Some(ctx.vars.table_lock_wait_timeout.as_secs()),
         origin: ctx.job_origin,
+        session_settings: None,
         undoes: None,
     })
 }

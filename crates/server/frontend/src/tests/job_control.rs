@@ -12,7 +12,7 @@ use super::gated_store::gated_node;
 use super::{fails, ok, rows};
 use crate::testing::Node;
 
-async fn until(ctx: &mut SessionContext, id: &str, condition: &str) {
+pub(super) async fn until(ctx: &mut SessionContext, id: &str, condition: &str) {
     let sql = format!("SELECT 1 FROM information_schema.ddl_jobs WHERE JOB_ID = {id} AND {condition}");
     let polling = async {
         while rows(ctx, &sql).await.is_empty() {

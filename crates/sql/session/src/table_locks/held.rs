@@ -1,7 +1,7 @@
 //! Tracks the table locks that a session holds.
 
 use ilmenite_alter::{AlterAction, DdlStatement, TableName};
-use ilmenite_catalog::LockMode;
+use ilmenite_catalog::{LockMode, SchemaView};
 use ilmenite_error::{Error, Result};
 use ilmenite_planner::same_name;
 
@@ -66,6 +66,15 @@ impl TableLocks {
                 }
             }
         }
+    }
+
+    /// Ends LOCK TABLES if all of its tables have been dropped, as in MySQL. Their locks ended with them.
+    pub fn end_if_all_dropped(&mut self, view: &SchemaView) {
+        self.tables.take_if(|tables| {
+            tables
+                .iter()
+                .all(|(database, table, _)| view.table(database, table).is_none())
+        });
     }
 
     /// Checks that these locks allow the schema change.

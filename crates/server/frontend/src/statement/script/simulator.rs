@@ -159,6 +159,7 @@ impl ScriptSimulator {
             }
             Statement::Admin(
                 Admin::UndoJobs(_)
+                | Admin::ForceJobs(_)
                 | Admin::CompleteJobs(_)
                 | Admin::CancelJobs(_)
                 | Admin::Migration(_)

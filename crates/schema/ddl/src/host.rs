@@ -1,0 +1,16 @@
+//! The services that jobs need from the SQL layer, which is built on this crate.
+
+use futures::future::BoxFuture;
+use ilmenite_alter::{DdlStatement, Result};
+use ilmenite_catalog::SchemaView;
+
+use crate::job::Job;
+
+/// The SQL layer of the node that drives a job.
+pub trait JobHost: Send + Sync {
+    /// Translates the job's query again, against `view`. `session` is the job's `session_settings`.
+    fn resolve(&self, job: &Job, session: &str, view: &SchemaView) -> Result<DdlStatement>;
+
+    /// Closes a connection on any node, as KILL does. With `only_user`, the connection must be that user's.
+    fn kill<'a>(&'a self, connection_id: u64, only_user: Option<&'a str>) -> BoxFuture<'a, Result<()>>;
+}
