@@ -44,6 +44,7 @@ impl LockRules {
                 PlannedStatementKind::Update(plan) => {
                     is_single_table_write = !plan.is_multi_table;
                     is_semi_consistent = is_single_table_write
+                        && !plan.is_semi_join
                         && !has_node(&plan.rows, |kind| matches!(kind, NodeKind::Sort { .. }));
                     plan.is_multi_table
                 }

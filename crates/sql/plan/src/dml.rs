@@ -102,6 +102,8 @@ pub struct InsertPlan {
 pub struct UpdatePlan {
     /// Whether the statement joins tables, which changes its locks under READ COMMITTED.
     pub is_multi_table: bool,
+    /// Whether MySQL would run the statement as a join with its subquery, and so without semi-consistent reads.
+    pub is_semi_join: bool,
     /// Whether the statement has ORDER BY. It then selects all rows before it writes the first.
     pub is_ordered: bool,
     /// The index of the target whose changes the statement's stored functions can see. It is `None` if an

@@ -164,13 +164,22 @@ impl<'a> LockModel<'a> {
         })
     }
 
+    /// Returns whether the step is a full-text search, and the row is uncommitted. InnoDB's search never finds
+    /// such a row, even after waiting for it. It waits only if its plan scans the table, as that of an UPDATE does.
+    fn search_misses(&self, step: usize, row: &Row) -> bool {
+        self.case.steps[step].sql.contains("MATCH")
+            && !self.mysql.rounds[self.round].committed_rows.contains(row)
+    }
+
     pub(super) fn requires_wait(&self, record: &ContendedRecord) -> bool {
         let is_semi_consistent =
             !self.locks_gaps(self.step) && self.case.steps[self.step].sql.starts_with("UPDATE");
         let committed = &self.mysql.rounds[self.round].committed_rows;
-        let mut rows = self
-            .live_rows()
-            .filter(|row| record.may_be(row) && (!is_semi_consistent || committed.contains(row)));
+        let mut rows = self.live_rows().filter(|row| {
+            record.may_be(row)
+                && (!is_semi_consistent || committed.contains(row))
+                && !self.search_misses(self.step, row)
+        });
         rows.any(|row| {
             let mut ranges = self
                 .certain_ranges(self.step)
@@ -247,7 +256,7 @@ impl<'a> LockModel<'a> {
             .ranges(step, Some(table_of(row)))
             .filter(|range| range.access == AccessPath::Unforced);
         unforced.any(|range| {
-            if !contains(range, row) {
+            if !contains(range, row) || self.search_misses(step, row) {
                 true
             } else if sql.contains("JOIN") {
                 let is_outer_table = sql.contains("LEFT JOIN") && range.role == ScanRole::Exclusive;

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{ColumnName, Expr, SortOrder};
-use ilmenite_parser::sql::{ColumnRef, Delete, Expr as Ast, OrderItem, TableName, TableRef, Update};
+use ilmenite_parser::sql::{
+    ColumnRef, Delete, Expr as Ast, LogicalOp, OrderItem, TableName, TableRef, Update,
+};
 use ilmenite_plan::{
     AssignmentPlan, DeletePlan, Limit, Node, NodeKind, Privilege, TargetTable, UpdatePlan, ids_of,
 };
@@ -123,6 +125,20 @@ fn finish_write(
     Ok(binder.finish(action, Some(LogicalQuery { limit, ..query })))
 }
 
+/// Returns whether one of the conjuncts of a condition is an EXISTS or IN subquery.
+fn has_semi_join(condition: &Ast) -> bool {
+    match condition.without_parentheses() {
+        Ast::Logical {
+            op: LogicalOp::And,
+            operands,
+        } => operands.iter().any(has_semi_join),
+        other => matches!(
+            other,
+            Ast::Exists { negated: false, .. } | Ast::InQuery { negated: false, .. }
+        ),
+    }
+}
+
 pub(in crate::binder) fn bind_update(mut binder: Binder<'_>, update: &Update) -> Result<LogicalPlan> {
     let env = binder.env;
     if let Some(with) = &update.with {
@@ -197,6 +213,9 @@ pub(in crate::binder) fn bind_update(mut binder: Binder<'_>, update: &Update) ->
     let ignore = update.ignore;
     let mut plan = Box::new(UpdatePlan {
         is_multi_table,
+        is_semi_join: update.order_by.is_empty()
+            && update.limit.is_none()
+            && update.filter.as_ref().is_some_and(has_semi_join),
         is_ordered: !update.order_by.is_empty(),
         leading_target,
         rows: Node::new(0.0, NodeKind::Empty),
