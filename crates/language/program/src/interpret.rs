@@ -149,10 +149,8 @@ impl<'a> Interpreter<'a> {
     async fn set(&mut self, slot: usize, value: Option<&sql::Expr>) -> Result<()> {
         let (target, kind) = (Target::Slot(slot), &self.program.variables[slot].kind);
         let value = match value {
-            Some(value) => {
-                let strict = !matches!(kind, VariableKind::CaseValue);
-                self.host.evaluate(value, strict).await
-            }
+            Some(value) if matches!(kind, VariableKind::CaseValue) => self.host.evaluate(value, false).await,
+            Some(value) => self.host.evaluate_for(value, slot).await,
             None => Ok(TypedValue::null()),
         };
         match value {

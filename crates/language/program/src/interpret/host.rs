@@ -78,6 +78,10 @@ pub trait Host: Send {
     /// in a statement that writes.
     async fn evaluate(&mut self, expr: &sql::Expr, strict: bool) -> Result<TypedValue>;
 
+    /// Evaluates an expression strictly for the variable in `slot`. If the value does not fit the variable, the
+    /// evaluation may already fail, so that the writes of its stored functions are rolled back.
+    async fn evaluate_for(&mut self, expr: &sql::Expr, slot: usize) -> Result<TypedValue>;
+
     /// Returns whether a condition is true. NULL is not.
     async fn test(&mut self, condition: &sql::Expr) -> Result<bool>;
 

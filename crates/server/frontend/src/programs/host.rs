@@ -161,6 +161,42 @@ impl<'a> ProgramHost<'a> {
         finished.unwrap_or_else(|| Err(self.outer.stop_error()))
     }
 
+    /// Evaluates an expression. `target` is the name and type of the variable that must be able to hold it.
+    async fn run_expression(
+        &mut self,
+        expr: &sql::Expr,
+        strict: bool,
+        target: Option<(&str, &FieldType)>,
+    ) -> Result<TypedValue> {
+        if let (Connection::Session(session), Some(_)) = (&mut self.connection, self.program) {
+            // NOW() advances between the instructions of a procedure, but not of a trigger or function.
+            let statement = self.outer.of_inner_statement(self.outer.text.clone());
+            session.ctx.switch_statement(Arc::new(statement));
+        }
+        let ctx = self.connection.ctx_mut();
+        let plan = self.plans.expressions.entry(address(expr));
+        let plan = plan.or_insert_with(|| ExpressionPlan::new(expr));
+        ctx.program_state.result_use = match strict {
+            true => ResultUse::StoredStrictly,
+            false => ResultUse::Stored,
+        };
+        let zone = ctx.vars.time_zone.clone();
+        let mut result = plan.evaluate(ctx, self.params, target).await;
+        if let Ok((value, field_type)) = &mut result {
+            // A stored function in the expression may have changed the time zone.
+            convert_instant(value, field_type, &zone, &ctx.vars.time_zone);
+        }
+        let result = result.map_err(|error| ctx.name_conflict(error));
+        ctx.program_state.result_use = ResultUse::Sent;
+        self.roll_back_deadlock_victim(result.as_ref().err()).await;
+        let (value, mut field_type) = result?;
+        // As in MySQL, UNSIGNED marks the binary strings that are numbers when a numeric variable receives them.
+        if is_binary_literal(expr) {
+            field_type.flags.set(FieldFlags::UNSIGNED, true);
+        }
+        Ok(TypedValue { value, field_type })
+    }
+
     fn assign_slot(&mut self, at: usize, typed: TypedValue, strict: bool) -> Result<()> {
         let variable = self.program.and_then(|program| program.variables.get(at));
         let ctx = self.connection.ctx_mut();
@@ -316,33 +352,18 @@ impl Host for ProgramHost<'_> {
     }
 
     async fn evaluate(&mut self, expr: &sql::Expr, strict: bool) -> Result<TypedValue> {
-        if let (Connection::Session(session), Some(_)) = (&mut self.connection, self.program) {
-            // NOW() advances between the instructions of a procedure, but not of a trigger or function.
-            let statement = self.outer.of_inner_statement(self.outer.text.clone());
-            session.ctx.switch_statement(Arc::new(statement));
-        }
-        let ctx = self.connection.ctx_mut();
-        let plan = self.plans.expressions.entry(address(expr));
-        let plan = plan.or_insert_with(|| ExpressionPlan::new(expr));
-        ctx.program_state.result_use = match strict {
-            true => ResultUse::StoredStrictly,
-            false => ResultUse::Stored,
+        self.run_expression(expr, strict, None).await
+    }
+
+    async fn evaluate_for(&mut self, expr: &sql::Expr, slot: usize) -> Result<TypedValue> {
+        // The expression of a trigger or function is part of the outer statement, and has no rollback of its own.
+        let layout = match &self.connection {
+            Connection::Session(session) => session.ctx.program_state.frame.layout.clone(),
+            Connection::Nested(..) => None,
         };
-        let zone = ctx.vars.time_zone.clone();
-        let mut result = plan.evaluate(ctx, self.params).await;
-        if let Ok((value, field_type)) = &mut result {
-            // A stored function in the expression may have changed the time zone.
-            convert_instant(value, field_type, &zone, &ctx.vars.time_zone);
-        }
-        let result = result.map_err(|error| ctx.name_conflict(error));
-        ctx.program_state.result_use = ResultUse::Sent;
-        self.roll_back_deadlock_victim(result.as_ref().err()).await;
-        let (value, mut field_type) = result?;
-        // As in MySQL, UNSIGNED marks the binary strings that are numbers when a numeric variable receives them.
-        if is_binary_literal(expr) {
-            field_type.flags.set(FieldFlags::UNSIGNED, true);
-        }
-        Ok(TypedValue { value, field_type })
+        let target = layout.as_ref().map(|layout| &layout.slots[slot]);
+        self.run_expression(expr, true, target.map(|slot| (&*slot.name, &slot.field_type)))
+            .await
     }
 
     async fn test(&mut self, condition: &sql::Expr) -> Result<bool> {

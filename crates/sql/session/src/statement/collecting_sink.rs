@@ -7,11 +7,16 @@ use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ResultSink, Row};
 use ilmenite_plan::ResultColumn;
+use ilmenite_types::{Datum, FieldType};
+
+type ValueCheck = Box<dyn Fn(&Datum, &FieldType) -> Result<()> + Send>;
 
 #[derive(Default)]
 pub(crate) struct CollectingSink {
     pub columns: Arc<[ResultColumn]>,
     pub rows: Vec<Row>,
+    /// A test of each value and its type, whose error fails the statement.
+    pub check: Option<ValueCheck>,
 }
 
 #[boxed_async]
@@ -22,6 +27,11 @@ impl ResultSink for CollectingSink {
     }
 
     async fn rows(&mut self, rows: &[Row]) -> Result<()> {
+        if let Some(check) = &self.check {
+            for (value, column) in rows.iter().flat_map(|row| row.iter().zip(&*self.columns)) {
+                check(value, &column.field_type)?;
+            }
+        }
         self.rows.extend_from_slice(rows);
         Ok(())
     }

@@ -6,7 +6,7 @@
 
 use futures::future::BoxFuture;
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{EvalContext, Expr};
+use ilmenite_expr::{EvalContext, Expr, convert_for_column};
 use ilmenite_parser::sql::{self, Query, Statement};
 use ilmenite_plan::{NodeKind, PlannedStatement, PlannedStatementKind, UsedVariables};
 use ilmenite_types::{Datum, FieldType};
@@ -31,11 +31,13 @@ impl ExpressionPlan {
         }
     }
 
-    /// Returns the expression's value and type.
+    /// Returns the expression's value and type. If the expression runs as a query, that query fails unless its
+    /// value fits `target`, the name and type of a variable.
     pub fn evaluate<'a>(
         &'a mut self,
         ctx: &'a mut SessionContext,
         params: &'a [Datum],
+        target: Option<(&'a str, &'a FieldType)>,
     ) -> BoxFuture<'a, Result<(Datum, FieldType)>> {
         Box::pin(async move {
             let planned = self.plan.as_ref().and_then(|plan| plan.without_tables(ctx));
@@ -46,6 +48,13 @@ impl ExpressionPlan {
             // A plan binding of the program's previous statement must not apply.
             ctx.digest = 0;
             let mut result = CollectingSink::default();
+            if let Some((name, ty)) = target {
+                // The assignment converts the value again, and reports the warnings.
+                let (name, ty, eval) = (name.to_owned(), ty.clone(), eval_context(ctx, true, &[]));
+                result.check = Some(Box::new(move |value, from| {
+                    convert_for_column(value.clone(), from, &ty, &name, &eval).map(drop)
+                }));
+            }
             ctx.program_state.frame.is_in_expression = true;
             let outcome = run_prepared(ctx, &self.query, &mut self.plan, params, &mut result).await;
             ctx.program_state.frame.is_in_expression = false;
