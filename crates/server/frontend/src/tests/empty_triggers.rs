@@ -2,7 +2,7 @@
 //! triggers, so its rows are written one at a time.
 
 use ilmenite_session::SessionContext;
-use ilmenite_testkit::by_tier;
+use ilmenite_testkit::{by_tier, seed};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -113,7 +113,7 @@ async fn empty_triggers_change_nothing() {
             ok(session, statement).await;
         }
     }
-    let mut rng = StdRng::seed_from_u64(1);
+    let mut rng = StdRng::seed_from_u64(seed());
     let mut successes = 0;
     for timing in ["AFTER", "BEFORE"] {
         ok(batched, "COMMIT").await;
