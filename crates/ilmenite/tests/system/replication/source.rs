@@ -107,9 +107,14 @@ async fn executed(conn: &mut Conn) -> String {
 
 /// Returns all events of the log, as SHOW BINLOG EVENTS describes them.
 async fn all_events(conn: &mut Conn) -> Vec<Vec<String>> {
+    events_from_file(conn, 0).await
+}
+
+/// Returns the events of the log without those of its `first` oldest files.
+async fn events_from_file(conn: &mut Conn, first: usize) -> Vec<Vec<String>> {
     executed(conn).await;
     let mut events = Vec::new();
-    for file in rows(conn, "SHOW BINARY LOGS").await {
+    for file in &rows(conn, "SHOW BINARY LOGS").await[first..] {
         events.extend(rows(conn, &format!("SHOW BINLOG EVENTS IN '{}'", file[0])).await);
     }
     events
@@ -194,14 +199,18 @@ async fn log_survives_kills_expires_and_never_hides_a_period_without_the_flag() 
     create_busy(&mut conn).await;
     follow(replica, source.address().port()).await;
     for _ in 0..rounds(2, 30) {
+        // If the whole log were read beside the writer, each round would multiply its size.
+        let before = all_events(&mut conn).await;
+        let newest = rows(&mut conn, "SHOW BINARY LOGS").await.len() - 1;
         let writing = tokio::spawn(write(source.connect().await));
         wait_for_rotation(&mut conn).await;
-        let seen = all_events(&mut conn).await;
+        let seen = events_from_file(&mut conn, newest).await;
         source.kill();
         writing.await.unwrap();
         source.restart().await;
         conn = source.connect().await;
-        assert!(all_events(&mut conn).await.starts_with(&seen));
+        assert!(all_events(&mut conn).await.starts_with(&before));
+        assert!(events_from_file(&mut conn, newest).await.starts_with(&seen));
     }
     assert_no_gaps(&mut conn).await;
     catch_up(&mut conn, replica).await;
