@@ -34,8 +34,11 @@ ORACLE = '"$programs/ilmenite-oracle" --seed "$seed"'
 SLICES = [
     Slice("matrix", "ddl/system (?!model_check)"),
     Slice("schema", "(alter|backfill|backup|catalog|ddl|node|stats|table|task)/"),
+    Slice("simulated-tikv", "sim/system tikv::"),
+    Slice("simulated-scale", "sim/system scale::"),
     Slice("simulator", "sim/", ('"$programs/ilmenite-sim" --minutes 3',)),
-    Slice("storage", "(embedded|fjall-internals|locks|store|ship|sort|objstore|formats)/", ("scripts/object-stores",)),
+    Slice("storage", "(embedded|fjall-internals|locks|store|ship|sort)/"),
+    Slice("files", "(objstore|formats)/", ("scripts/object-stores",)),
     Slice(
         "tikv",
         "(tikv|tikv-server|proto|coprocessor)/",
