@@ -411,12 +411,19 @@ impl ColumnConverter<'_> {
         } else {
             fsp
         };
+        let truncated = |time: Duration| -> Result<Datum> {
+            let unit = 10i64.pow(6 - u32::from(fsp));
+            Ok(Datum::Duration(Duration::from_micros(
+                time.micros() / unit * unit,
+                fsp,
+            )?))
+        };
         let parsed = match value {
             Datum::Bytes(b) => Duration::parse(b, read_fsp),
             Datum::Int(n) => Duration::from_number(*n, read_fsp),
             Datum::UInt(n) => Duration::from_number(i64::try_from(*n).unwrap_or(i64::MAX), read_fsp),
-            Datum::Duration(d) => return Ok(Datum::Duration(d.round_to_fsp(fsp))),
-            Datum::Time(t) => return Ok(Datum::Duration(t.time_of_day().round_to_fsp(fsp))),
+            Datum::Duration(d) => return truncated(d.round_to_fsp(read_fsp)),
+            Datum::Time(t) => return truncated(t.time_of_day().round_to_fsp(read_fsp)),
             other => Duration::from_decimal(&value::to_decimal(other, self.ctx)?, read_fsp),
         };
         match parsed {
@@ -424,9 +431,7 @@ impl ColumnConverter<'_> {
                 if parsed.overflow || parsed.truncated {
                     self.misfit_time("time", value, parsed.overflow)?;
                 }
-                let unit = 10i64.pow(6 - u32::from(fsp));
-                let micros = parsed.duration.micros() / unit * unit;
-                Ok(Datum::Duration(Duration::from_micros(micros, fsp)?))
+                truncated(parsed.duration)
             }
             // A number beyond the TIME range is clamped to the limit, even if its minutes or seconds are
             // invalid.
