@@ -36,6 +36,14 @@ const WORKLOAD: &[&str] = &[
     "UPDATE parent SET u = u + 1 ORDER BY u DESC",
     "DELETE FROM parent WHERE id = 2",
     "UPDATE parent SET id = 9 WHERE id = 4",
+    "CREATE TABLE converted (id INT PRIMARY KEY, s SET('', 'a'), d DATE, t TIME(2)) CHARSET latin1",
+    "INSERT INTO converted VALUES (1, 1, '2020-01-02', '00:00:01.99'), (2, 3, NULL, NULL)",
+    "ALTER TABLE converted MODIFY d JSON",
+    "ALTER TABLE converted CONVERT TO CHARACTER SET utf8mb4",
+    "ALTER TABLE converted MODIFY s INT",
+    "SET sql_mode = 'TIME_TRUNCATE_FRACTIONAL'",
+    "ALTER TABLE converted MODIFY t TIME(1)",
+    "SET sql_mode = DEFAULT",
     "CREATE TABLE keyless (a INT, b TEXT, c INT AS (a * 2), d INT INVISIBLE DEFAULT 7, \
      e INT AS (a + 1) STORED)",
     "INSERT INTO keyless (a, b) VALUES (1, 'x'), (1, 'x'), (2, 'x'), (3, NULL), (3, NULL)",
@@ -51,7 +59,7 @@ const WORKLOAD: &[&str] = &[
     "INSERT INTO parts VALUES (7, 'rolled', 7)",
     "ROLLBACK",
 ];
-const TABLES: [&str; 6] = ["uniq", "parent", "child", "keyless", "parts", "busy"];
+const TABLES: [&str; 7] = ["converted", "uniq", "parent", "child", "keyless", "parts", "busy"];
 
 /// Schema changes that copy or rewrite the rows of `busy` while it is being written.
 const REWRITES: &[&str] = &[

@@ -208,6 +208,14 @@ fn has_own_conversion(old: &FieldType, new: &FieldType) -> bool {
         (TypeCode::Json, new) => new == TypeCode::Year,
         (_, TypeCode::Json) => true,
         (_, TypeCode::Bit) => old.is_string(),
+        // It copies a SET through its text, which loses a member that is the empty string.
+        (TypeCode::Set, TypeCode::Set) => {
+            let has_empty = old
+                .elems
+                .iter()
+                .any(|members| members.iter().any(String::is_empty));
+            has_empty && (old.collation != new.collation || old.elems != new.elems)
+        }
         // It keeps the padding of a CHAR that becomes BINARY.
         (TypeCode::String, TypeCode::String) => {
             old.collation != new.collation && new.collation == Collation::BINARY
