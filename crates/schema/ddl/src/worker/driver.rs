@@ -134,7 +134,9 @@ impl Worker {
         // The first step of a rollback only lifts rules and stops adding entries, which is compatible with every
         // earlier state. It does not wait for the previous version, so that a blocked job enforces nothing.
         if job.state == JobState::Cancelling {
-            next.error.get_or_insert(DdlError::JobCancelled);
+            let error = next.error.get_or_insert(DdlError::JobCancelled);
+            // The further steps wait for the transactions that caused a timeout, so the client gets its error now.
+            next.is_outcome_ready |= matches!(error, DdlError::LockWaitTimeout);
             self.stop_tasks(job, &DdlError::JobCancelled, term, interrupt)
                 .await?;
             self.write(stored, next, term, StepAction::BeginRollback).await?;
