@@ -181,6 +181,8 @@ impl<'a> ProgramHost<'a> {
             false => ResultUse::Stored,
         };
         let zone = ctx.vars.time_zone.clone();
+        // A literal writes nothing, and the assignment has its own rules for a binary one.
+        let target = target.filter(|_| !is_binary_literal(expr));
         let mut result = plan.evaluate(ctx, self.params, target).await;
         if let Ok((value, field_type)) = &mut result {
             // A stored function in the expression may have changed the time zone.
