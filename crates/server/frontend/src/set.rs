@@ -52,6 +52,18 @@ enum PendingAssignment {
     },
 }
 
+impl PendingAssignment {
+    fn of_variable(global: bool, at: usize, text: String) -> Self {
+        match global {
+            true => PendingAssignment::Global { at, text },
+            false => PendingAssignment::Session {
+                at,
+                text: text.into(),
+            },
+        }
+    }
+}
+
 pub(crate) async fn run_set(
     ctx: &mut SessionContext,
     items: &[SetItem],
@@ -288,24 +300,9 @@ async fn variable(
     if let Some((other, other_text)) = companion(&ctx.vars, def.name, &text)
         && let Some(at) = position(other)
     {
-        let text = other_text.to_string();
-        changes.push(if global {
-            PendingAssignment::Global { at, text }
-        } else {
-            PendingAssignment::Session {
-                at,
-                text: text.into(),
-            }
-        });
+        changes.push(PendingAssignment::of_variable(global, at, other_text.to_string()));
     }
-    changes.push(if global {
-        PendingAssignment::Global { at, text }
-    } else {
-        PendingAssignment::Session {
-            at,
-            text: text.into(),
-        }
-    });
+    changes.push(PendingAssignment::of_variable(global, at, text));
     Ok(())
 }
 

@@ -32,6 +32,33 @@ fn describe_sort(actual: &BuildCost) -> String {
     }
 }
 
+fn describe_blockers(job: &Job, blockers: &[BlockerRow], parts: &mut Vec<String>) {
+    // The list of blockers was read before the job's record. If the job has finished since, the list is stale
+    // and is not shown.
+    let waits = job.state != JobState::Synced;
+    for row in blockers.iter().filter(|b| waits && b.job_id == job.id) {
+        let b = &row.blocker;
+        parts.push(format!(
+            "{BLOCKED} {} of node {} ({}) on {} for {} s: {}",
+            b.connection_id,
+            b.node,
+            b.user,
+            b.table,
+            b.age_ms / 1000,
+            b.statement
+        ));
+    }
+    let is_long = |row: &BlockerRow| {
+        row.job_id == job.id && row.blocker.connection_id != 0 && row.blocker.age_ms >= ADVICE_AFTER_MS
+    };
+    if job.force.is_none() && job.state == JobState::Running && blockers.iter().any(is_long) {
+        parts.push(format!(
+            "ADMIN FORCE DDL JOBS {} ends the blocking transactions",
+            job.id
+        ));
+    }
+}
+
 /// Returns the parts of a job's comment: first the tokens that TiDB also prints, then the job's progress,
 /// waits and errors.
 pub(super) fn comments(
@@ -88,30 +115,7 @@ pub(super) fn comments(
             retry.next_try_ms.saturating_sub(now.millis()).div_ceil(1000)
         ));
     }
-    // The list of blockers was read before the job's record. If the job has finished since, the list is stale
-    // and is not shown.
-    let waits = job.state != JobState::Synced;
-    for row in blockers.iter().filter(|b| waits && b.job_id == job.id) {
-        let b = &row.blocker;
-        parts.push(format!(
-            "{BLOCKED} {} of node {} ({}) on {} for {} s: {}",
-            b.connection_id,
-            b.node,
-            b.user,
-            b.table,
-            b.age_ms / 1000,
-            b.statement
-        ));
-    }
-    let is_long = |row: &BlockerRow| {
-        row.job_id == job.id && row.blocker.connection_id != 0 && row.blocker.age_ms >= ADVICE_AFTER_MS
-    };
-    if job.force.is_none() && job.state == JobState::Running && blockers.iter().any(is_long) {
-        parts.push(format!(
-            "ADMIN FORCE DDL JOBS {} ends the blocking transactions",
-            job.id
-        ));
-    }
+    describe_blockers(job, blockers, &mut parts);
     if !blocked_by.is_empty() {
         let ids: Vec<String> = blocked_by.iter().map(ToString::to_string).collect();
         parts.push(format!("waits for job {}", ids.join(", ")));

@@ -107,19 +107,7 @@ impl Step<'_> {
         self.job.subjobs = subjobs;
         published?;
         self.set_readable_since(&mut table)?;
-        let writes_rows = |s: &SubJob| matches!(&s.action, AlterAction::AddColumn { column, .. } if column.generated.stored);
-        // If the job changed a column's type or added a stored generated column, snapshots older than this
-        // step must not read the table. The row versions that they see may lack the new values, or may be
-        // invalid or misread under the new definition.
-        let narrows = before.columns.iter().any(|column| column.changing_type.is_some());
-        if narrows
-            || before.row_numbering.is_some()
-            || self
-                .job
-                .subjobs
-                .iter()
-                .any(|s| writes_rows(s) || s.fills_from_default || s.fills_newer_rows)
-        {
+        if invalidates_old_rows(&before, &self.job.subjobs) {
             table.rows_since = self.txn.start_ts().0;
         }
         if overwrites_new_values(&before, &table) {
@@ -212,4 +200,16 @@ impl Step<'_> {
         let both = with_replaced_objects(before, table, &self.job.subjobs, &self.job.time_zone)?;
         Ok(both.map(|both| *table = both).is_some())
     }
+}
+
+/// Returns whether snapshots from before the publish step must not read the table. After a type change or a new
+/// stored generated column, their row versions may lack the new values, or be invalid under the new definition.
+fn invalidates_old_rows(before: &TableInfo, subjobs: &[SubJob]) -> bool {
+    let writes_rows =
+        |s: &SubJob| matches!(&s.action, AlterAction::AddColumn { column, .. } if column.generated.stored);
+    before.columns.iter().any(|column| column.changing_type.is_some())
+        || before.row_numbering.is_some()
+        || subjobs
+            .iter()
+            .any(|s| writes_rows(s) || s.fills_from_default || s.fills_newer_rows)
 }
