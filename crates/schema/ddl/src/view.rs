@@ -294,8 +294,8 @@ impl Ddl {
         let mut comments = comments(job, progress.as_ref(), retry.as_ref(), blockers, &blocked_by, now);
         let missing_node = tasks.iter().find_map(TaskStatus::missing_node);
         comments.extend(missing_node.clone());
-        let undo_comment = self.undo_comment(job, now).await?;
-        let available_action = available_action(job, undo_comment.as_deref());
+        let (undo_comment, undo_action) = self.undo_state(job, now).await?;
+        let available_action = undo_action.or(job.is_postponed().then_some("complete"));
         comments.extend(undo_comment);
         comments.extend(read_only_comment(job, &self.worker.catalog.view()));
         let bottleneck = match (&progress, job.state) {
@@ -358,26 +358,29 @@ impl Ddl {
 
     /// Returns a comment that states how long the job can still be undone, and which data is retained for the
     /// undo or discarded by it. If a later change prevents the undo, the comment gives the reason.
-    async fn undo_comment(&self, job: &Job, now: Timestamp) -> Result<Option<String>> {
+    /// Also returns the action that reverses the job, if one is available.
+    async fn undo_state(&self, job: &Job, now: Timestamp) -> Result<(Option<String>, Option<&'static str>)> {
         if let Some(id) = undone_by(job) {
-            return Ok(Some(format!("undone by job {id}")));
+            return Ok((Some(format!("undone by job {id}")), None));
         }
         if !job.retained_tables.is_empty() && job.state.is_finished() {
-            return self.recovery_comment(job, now).await;
+            let comment = self.recovery_comment(job, now).await?;
+            let action = comment.is_some().then_some("recover");
+            return Ok((comment, action));
         }
         let left_ms = job
             .undo
             .as_ref()
             .map(|undo| undo.until_ms.saturating_sub(now.millis()));
         let Some(left_ms) = left_ms.filter(|left_ms| *left_ms > 0 && job.state == JobState::Synced) else {
-            return Ok(None);
+            return Ok((None, None));
         };
         let discarded = match self.check_undo(job, now).await {
             Ok(discarded) => discarded,
             Err(DdlError::CannotUndo { reason, .. }) => {
-                return Ok(Some(format!("cannot be undone: {reason}")));
+                return Ok((Some(format!("cannot be undone: {reason}")), None));
             }
-            Err(error) => return Ok(Some(format!("cannot be undone: {error}"))),
+            Err(error) => return Ok((Some(format!("cannot be undone: {error}")), None)),
         };
         let mut text = format!("can be undone for {}", time_left(left_ms));
         if !discarded.is_empty() {
@@ -385,7 +388,7 @@ impl Ddl {
         }
         let view = self.worker.catalog.view();
         let Some(table) = view.table_by_id(job.table_id) else {
-            return Ok(Some(text));
+            return Ok((Some(text), Some("undo")));
         };
         for retained in table
             .retained_indexes
@@ -403,7 +406,7 @@ impl Ddl {
                 bytes.div_ceil(1024)
             );
         }
-        Ok(Some(text))
+        Ok((Some(text), Some("undo")))
     }
 
     /// Returns a comment that states how long the job's dropped tables can still be recovered, and their
@@ -491,15 +494,6 @@ fn time_left(millis: u64) -> String {
 
 fn undone_by(job: &Job) -> Option<JobId> {
     job.undo.as_ref()?.undone_by
-}
-
-fn available_action(job: &Job, undo_comment: Option<&str>) -> Option<&'static str> {
-    let is_reversible = undo_comment.is_some_and(|text| text.starts_with("can be "));
-    match (is_reversible, job.retained_tables.is_empty()) {
-        (true, true) => Some("undo"),
-        (true, false) => Some("recover"),
-        (false, _) => job.is_postponed().then_some("complete"),
-    }
 }
 
 fn conflict_rows(job: &Job) -> Vec<ConflictRow> {

@@ -87,6 +87,8 @@ pub trait VirtualRows: Sync {
 pub struct VirtualFilter {
     /// Pairs of a lowercase column name and its allowed values, from `=` and `IN` with constants.
     pub equals: Vec<(String, Vec<Datum>)>,
+    /// The lowercase names of the columns that must be NULL.
+    pub nulls: Vec<String>,
     /// The columns that the query does not read, spelled as in the table definition. The table may return any
     /// value for them.
     pub unread: Vec<String>,

@@ -49,6 +49,7 @@ impl<'p> VirtualTableExecutor<'p> {
 
 fn filter_of(scan: &VirtualScan, rt: &Runtime<'_>) -> Result<VirtualFilter> {
     let mut filter = VirtualFilter {
+        nulls: scan.nulls.clone(),
         cursor: Some(VirtualCursor::default()),
         ..VirtualFilter::default()
     };

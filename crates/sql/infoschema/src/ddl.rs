@@ -258,6 +258,7 @@ fn jobs<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'a,
         let blockers = ctx.engine.ddl.blockers().await?;
         let jobs = match only_job(filter) {
             Some(id) => ctx.engine.ddl.rows_of(id).await?,
+            None if filter.nulls.iter().any(|column| column == "end_time") => ctx.engine.ddl.jobs(0).await?,
             None => ctx.engine.ddl.jobs(HISTORY_JOBS).await?,
         };
         let admitted = |job: &JobRow| {

@@ -378,6 +378,8 @@ pub struct VirtualScan {
     /// The `column = value` and `column IN (…)` predicates, which the virtual table can use to generate fewer
     /// rows.
     pub equals: Vec<(String, Vec<Expr>)>,
+    /// The columns of the `column IS NULL` predicates, which serve the same purpose.
+    pub nulls: Vec<String>,
     pub filter: Vec<Expr>,
 }
 

@@ -1,6 +1,8 @@
 //! Tests of jobs that wait: for an earlier job, or for a transaction.
 
 use ilmenite_session::SessionContext;
+use ilmenite_store::CommitOptions;
+use ilmenite_store::rows::ConditionalWrite;
 
 use super::job_control::until;
 use super::{fails, ok, rows};
@@ -160,5 +162,24 @@ async fn lock_tables_ends_with_its_last_table() {
     all(a, "LOCK TABLES t WRITE, u WRITE; DROP TABLE t").await;
     assert_eq!(fails(a, "SELECT * FROM other").await, 1100);
     all(a, "DROP TABLE u; SELECT * FROM other").await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_query_for_active_jobs_does_not_read_the_history() {
+    let node = Node::open().await;
+    let (a, idle) = (&mut node.session(), &mut node.session());
+    all(idle, "CREATE TABLE t (id INT); BEGIN; SELECT * FROM t").await;
+    let job = submit(a, "ALTER TABLE t ADD INDEX (id)").await;
+    let mut damage = ConditionalWrite::default();
+    damage.put("i/ddl/history/unreadable".into(), "?".into());
+    let _ = damage
+        .commit(&a.engine.store, CommitOptions::default())
+        .await
+        .unwrap();
+    let query = "SELECT JOB_ID FROM information_schema.ddl_jobs WHERE END_TIME IS";
+    assert_eq!(rows(a, &format!("{query} NULL")).await, [job]);
+    fails(a, &format!("{query} NOT NULL")).await;
+    ok(idle, "COMMIT").await;
     node.stop().await;
 }

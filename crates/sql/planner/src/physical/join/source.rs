@@ -102,11 +102,16 @@ impl Planner<'_> {
     fn plan_virtual(&self, source: usize, table: Arc<dyn VirtualTable>, filter: Vec<Expr>) -> Node {
         let block = &self.block;
         let columns = block.used_columns(source);
-        let mut equals = Vec::new();
+        let (mut equals, mut nulls) = (Vec::new(), Vec::new());
         for condition in &filter {
             for (column, slot) in &columns {
+                let name = || table.columns()[*column].name.to_lowercase();
                 if let Some(values) = values_of(condition, *slot) {
-                    equals.push((table.columns()[*column].name.to_lowercase(), values));
+                    equals.push((name(), values));
+                } else if let (Op::IsNull { negated: false }, [tested]) = (&condition.op, &condition.args[..])
+                    && matches!(&tested.op, Op::Column { slot: read, .. } if read == slot)
+                {
+                    nulls.push(name());
                 }
             }
         }
@@ -116,6 +121,7 @@ impl Planner<'_> {
             width: block.width,
             columns,
             equals,
+            nulls,
             filter,
         };
         Node::new(100.0, NodeKind::Virtual(Arc::new(scan)))
