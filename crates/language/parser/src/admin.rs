@@ -76,7 +76,7 @@ fn show_ddl(c: &mut Cursor) -> Parse<Admin> {
     Ok(Admin::ShowDdl)
 }
 
-fn job_ids(c: &mut Cursor) -> Parse<Vec<i64>> {
+pub(crate) fn job_ids(c: &mut Cursor) -> Parse<Vec<i64>> {
     if c.any_word(&["JOBS", "JOB"]).is_none() {
         return c.stop();
     }

@@ -256,6 +256,8 @@ pub enum ExplainTarget {
     LoadData(Box<LoadData>),
     ImportInto(Box<ImportInto>),
     Connection(u64),
+    /// `ADMIN UNDO DDL JOBS id, …`.
+    Undo(Vec<i64>),
     /// `FOR SCRIPT text, … [WITH VALIDATION]`.
     Script {
         texts: Vec<sql::Expr>,

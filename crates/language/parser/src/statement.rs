@@ -158,6 +158,8 @@ fn explain(c: &mut Cursor) -> Parse<Statement> {
     }
     let target = if c.words(&["FOR", "CONNECTION"]) {
         ExplainTarget::Connection(c.unsigned()?)
+    } else if c.words(&["ADMIN", "UNDO", "DDL"]) {
+        ExplainTarget::Undo(crate::admin::job_ids(c)?)
     } else if c.words(&["FOR", "SCRIPT"]) {
         ExplainTarget::Script {
             texts: c.list(Cursor::expr)?,

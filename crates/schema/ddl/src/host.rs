@@ -2,7 +2,8 @@
 
 use futures::future::BoxFuture;
 use ilmenite_alter::{DdlStatement, Result};
-use ilmenite_catalog::SchemaView;
+use ilmenite_catalog::{ColumnId, SchemaView, TableRef};
+use tokio_util::sync::CancellationToken;
 
 use crate::job::Job;
 
@@ -13,4 +14,12 @@ pub trait JobHost: Send + Sync {
 
     /// Closes a connection on any node, as KILL does. With `only_user`, the connection must be that user's.
     fn kill<'a>(&'a self, connection_id: u64, only_user: Option<&'a str>) -> BoxFuture<'a, Result<()>>;
+
+    /// Collects and stores the statistics of some of a table's columns, as ANALYZE TABLE does.
+    fn analyze(
+        &self,
+        table: TableRef,
+        columns: Vec<ColumnId>,
+        cancel: CancellationToken,
+    ) -> BoxFuture<'_, Result<()>>;
 }

@@ -145,20 +145,41 @@ impl Ddl {
     /// Returns the statement that undoes job `id`, and marks `settings` as those of its undo. The caller submits
     /// both like any other schema change.
     pub async fn prepare_undo(&self, id: JobId, settings: &mut JobSettings) -> Result<DdlStatement> {
+        let job = self.finished_job(id).await?;
+        self.worker.catalog.refresh().await?;
+        self.undo_statement(&job, &self.worker.catalog.view(), settings)
+            .await
+    }
+
+    /// Like `prepare_undo`, for the simulated schema `view`.
+    pub async fn prepare_simulated_undo(
+        &self,
+        id: JobId,
+        view: &SchemaView,
+        settings: &mut JobSettings,
+    ) -> Result<DdlStatement> {
+        self.undo_statement(&self.finished_job(id).await?, view, settings)
+            .await
+    }
+
+    async fn finished_job(&self, id: JobId) -> Result<Job> {
         let worker = &self.worker;
         if worker.rows.job(id).await?.is_some() {
             let reason = "the job has not finished; use ADMIN CANCEL DDL JOBS to cancel it".into();
             return Err(DdlError::CannotUndo { id, reason });
         }
-        let job = worker
-            .rows
-            .history(id)
-            .await?
-            .ok_or(DdlError::JobNotFound { id })?;
-        worker.catalog.refresh().await?;
-        let now = worker.store.timestamp().await?;
-        let target = settings.undoes.get_or_insert_with(|| UndoTarget::new(id));
-        Ok(job.plan_undo(&worker.catalog.view(), target, now)?.statement)
+        worker.rows.history(id).await?.ok_or(DdlError::JobNotFound { id })
+    }
+
+    async fn undo_statement(
+        &self,
+        job: &Job,
+        view: &SchemaView,
+        settings: &mut JobSettings,
+    ) -> Result<DdlStatement> {
+        let now = self.worker.store.timestamp().await?;
+        let target = settings.undoes.get_or_insert_with(|| UndoTarget::new(job.id));
+        Ok(job.plan_undo(view, target, now)?.statement)
     }
 
     /// Returns the data that an undo of the finished `job` would discard, or the error that the undo would get
@@ -173,6 +194,8 @@ impl Ddl {
         {
             return result.clone();
         }
+        // A listing checks many jobs, and a dry run rarely waits for anything.
+        tokio::task::yield_now().await;
         let request = JobRequest {
             statement,
             query: String::new(),

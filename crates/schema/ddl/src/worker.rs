@@ -36,6 +36,7 @@ mod programs;
 mod retention;
 mod row_keys;
 mod schema_objects;
+mod statistics;
 mod step;
 mod step_catalog;
 mod submit;

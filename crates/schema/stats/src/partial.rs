@@ -133,10 +133,11 @@ pub fn is_gathered(table: &TableInfo, column: &ColumnInfo) -> bool {
         let parts = public_indexes(table).flat_map(|index| &index.columns);
         parts.into_iter().any(|part| part.offset == column.offset)
     };
-    column.state == SchemaState::Public
-        && !column.field_type.array
-        && column.field_type.tp != TypeCode::Json
-        && (!column.is_virtual() || indexed())
+    column.state == SchemaState::Public && has_ordered_values(column) && (!column.is_virtual() || indexed())
+}
+
+fn has_ordered_values(column: &ColumnInfo) -> bool {
+    !column.field_type.array && column.field_type.tp != TypeCode::Json
 }
 
 /// Returns whether the column was requested. `only` lists the requested columns, and `None` means all.
@@ -160,7 +161,14 @@ impl PartialStatistics {
         parts: u32,
         memory_bytes: u64,
     ) -> Result<Self> {
-        let gathered = table.columns.iter().filter(|column| is_gathered(table, column));
+        // A schema change requests the columns that it is about to publish.
+        let is_pending = |column: &ColumnInfo| {
+            only.is_some() && column.state != SchemaState::Public && has_ordered_values(column)
+        };
+        let gathered = table
+            .columns
+            .iter()
+            .filter(|column| is_gathered(table, column) || is_pending(column));
         let gathered: Vec<&ColumnInfo> = gathered.filter(|column| is_wanted(only, column)).collect();
         let columns = gathered.iter().map(|column| {
             Ok(ColumnAccumulator {
@@ -442,7 +450,8 @@ impl RowValueDecoder {
     fn new(table: &TableInfo, gathered: &[&ColumnInfo]) -> Result<Self> {
         let columns = gathered.iter().copied().map(row_column);
         let columns = columns.collect::<Result<Vec<_>>>()?;
-        let computed = |column: &ColumnInfo| column.is_virtual() && is_gathered(table, column);
+        let computed =
+            |column: &ColumnInfo| column.is_virtual() && gathered.iter().any(|wanted| wanted.id == column.id);
         Ok(RowValueDecoder {
             keys: KeyPartEncoder::new(&columns, &handle_layout(table)?, PREFIX_CHARS)?,
             extension: RowExtender::new(table, computed)?,

@@ -27,6 +27,7 @@ use ilmenite_vars::{SetValue, find};
 
 use crate::analyze;
 use crate::ddl_translate::check_partitions_named;
+pub(crate) use undo::preview_undo;
 
 /// The number of finished jobs that ADMIN SHOW DDL JOBS lists when the statement gives no limit.
 const HISTORY_JOBS: u64 = 10;
@@ -85,13 +86,7 @@ pub(crate) async fn run(
         Admin::ResumeJobs(ids) => job_results(ctx.engine.ddl.resume(ids).await).send(sink).await,
         Admin::CompleteJobs(ids) => complete(ctx, ids).await?.send(sink).await,
         Admin::UndoJobs(ids) => job_results(undo::undo_jobs(ctx, ids).await?).send(sink).await,
-        Admin::ForceJobs(ids) => {
-            let mut results = Vec::with_capacity(ids.len());
-            for id in ids {
-                results.push((*id, ctx.engine.ddl.force(*id, ctx.kills_only()).await));
-            }
-            job_results(results).send(sink).await
-        }
+        Admin::ForceJobs(ids) => force(ctx, ids).await.send(sink).await,
         Admin::AlterJob {
             id,
             thread,
@@ -120,16 +115,7 @@ pub(crate) async fn run(
             Ok(StatementOutcome::default())
         }
         Admin::CheckIndex { table, index } => {
-            let (_, table) = find_table(ctx, table)?;
-            let found = table
-                .index(index)
-                .filter(|i| i.state == ilmenite_catalog::SchemaState::Public)
-                .ok_or_else(|| Error::key_does_not_exist(index, &table.name))?;
-            let store = &ctx.engine.store;
-            let ts = store.timestamp().await?;
-            check_index_at(store, &table, found.id, ts, &ctx.statement.cancel)
-                .await
-                .map_err(|e| stopped(ctx, e))?;
+            check_index(ctx, table, index).await?;
             Ok(StatementOutcome::default())
         }
         Admin::ChecksumTables(tables) => checksum(ctx, tables).await?.send(sink).await,
@@ -140,6 +126,27 @@ pub(crate) async fn run(
         }
         Admin::Unsupported(what) => Err(Error::not_supported_yet(what)),
     }
+}
+
+async fn force(ctx: &SessionContext, ids: &[JobId]) -> RowSet {
+    let mut results = Vec::with_capacity(ids.len());
+    for id in ids {
+        results.push((*id, ctx.engine.ddl.force(*id, ctx.kills_only()).await));
+    }
+    job_results(results)
+}
+
+async fn check_index(ctx: &SessionContext, table: &TableName, index: &str) -> Result<()> {
+    let (_, table) = find_table(ctx, table)?;
+    let found = table
+        .index(index)
+        .filter(|i| i.state == ilmenite_catalog::SchemaState::Public)
+        .ok_or_else(|| Error::key_does_not_exist(index, &table.name))?;
+    let store = &ctx.engine.store;
+    let ts = store.timestamp().await?;
+    check_index_at(store, &table, found.id, ts, &ctx.statement.cancel)
+        .await
+        .map_err(|e| stopped(ctx, e))
 }
 
 /// Checks the privileges on all of a statement's jobs before any job is affected.

@@ -15,6 +15,7 @@ mod generated_key;
 mod impact;
 mod index;
 mod interval;
+mod job_host;
 mod partition;
 mod preview;
 mod privileges;
@@ -45,11 +46,13 @@ use create::create_table;
 use index::index_spec;
 
 pub(crate) use column::with_sequences_of;
-pub(crate) use deferred::SqlHost;
 pub(crate) use definer::check_definer;
 pub(crate) use fulltext::read_stopword_table;
+pub(crate) use job_host::SqlHost;
 pub(crate) use partition::check_partitions_named;
-pub(crate) use preview::{FindingKind, PreviewRow, Previewer, in_the_way, preview, what_it_takes};
+pub(crate) use preview::{
+    FindingKind, PreviewRow, Previewer, in_the_way, preview, warn_of_breakage, what_it_takes,
+};
 pub(crate) use privileges::check_ddl_privileges;
 pub(crate) use programs::{nothing_to_drop, routine_kind};
 pub(crate) use replicated::SourceTranslator;

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use ilmenite_base::background::BackgroundRuntime;
 use ilmenite_base::memory::{MemoryReservation, MemoryTracker};
 use ilmenite_base::{ErrorClass, clock};
-use ilmenite_catalog::{TableId, TableRef};
+use ilmenite_catalog::{ColumnId, TableId, TableRef};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_stats::write_counters::{self, AnalyzeCheckpoint, WriteCounters};
 use ilmenite_stats::{SAMPLE_BYTES, StatisticsCollector, StatisticsDetail, TableStatistics, TableSurvey};
@@ -151,6 +151,26 @@ pub async fn analyze_next(engine: &Arc<NodeServices>, stop: &CancellationToken) 
         write_counters::update(&engine.store, table.id, engine.catalog.commit_options()?, failed).await?;
     }
     kept.map(|_| Some(table))
+}
+
+/// Collects and stores the statistics of some columns, and keeps those of the others.
+pub async fn analyze_columns(
+    engine: &NodeServices,
+    table: TableRef,
+    columns: Vec<ColumnId>,
+    cancel: CancellationToken,
+) -> Result<()> {
+    let (id, memory) = (table.id, take_memory(&Arc::default())?);
+    let gathering = StatisticsCollector {
+        store: engine.store.clone(),
+        table,
+        only: Some(columns),
+        detail: StatisticsDetail::default(),
+        memory_bytes: memory.bytes(),
+        cancel,
+    };
+    let found = gather(engine, gathering, ilmenite_base::cpu::count(), |_| {}).await?;
+    Ok(ilmenite_stats::write(&engine.store, id, &found, engine.catalog.commit_options()?).await?)
 }
 
 /// Awaits and stores newly collected statistics. Rows modified before collection began no longer count

@@ -11,9 +11,8 @@ use ilmenite_backfill::{BackfillTotals, FinishTotals};
 use ilmenite_base::{ErrorClass, JsonCodec};
 use ilmenite_catalog::{OwnerTerm, TableInfo, directory_of};
 use ilmenite_error::{Error, code};
-use ilmenite_stats::IndexStatistics;
 use ilmenite_store::rows::{StoredMetadataRow, encode};
-use ilmenite_store::{Check, CommitOptions, EntryDigest, GcHold, Timestamp, Transaction};
+use ilmenite_store::{Check, EntryDigest, GcHold, Timestamp, Transaction};
 use ilmenite_task::{Task, TaskError, TaskSpec, TaskState, TaskStatus};
 use tokio_util::sync::CancellationToken;
 
@@ -379,6 +378,12 @@ impl Worker {
             }
         }
         self.store_distinct_counts(&meta, &totals).await;
+        if let Err(error) = self.analyze_rewritten_columns(next, interrupt).await {
+            if interrupt.is_cancelled() {
+                return Ok(StepAction::JobOnly);
+            }
+            tracing::warn!(job = next.id, %error, "failed to analyze the rewritten columns; they will be published without statistics");
+        }
         next.reorg.ingested = ingested;
         // The build's actual cost is not measured for an empty table, because it would be useless for later
         // estimates and measuring it would delay the client.
@@ -386,30 +391,6 @@ impl Worker {
             next.actual_cost = Some(self.backfill_cost(&meta, &task, &totals).await?);
         }
         Ok(StepAction::after_task(next))
-    }
-
-    /// Stores the distinct value counts of the new indexes as statistics. Errors are only logged, because
-    /// missing statistics must not fail the job.
-    async fn store_distinct_counts(&self, meta: &BuildMeta, totals: &BackfillTotals) {
-        for counted in &totals.indexes {
-            let Some(index) = meta.table.index_by_id(counted.id) else {
-                continue;
-            };
-            let parts = index.columns.iter();
-            let known = IndexStatistics {
-                id: index.id,
-                columns: parts.map(|part| meta.table.columns[part.offset].id).collect(),
-                distinct: counted.distinct(),
-            };
-            if known.distinct.is_empty() {
-                continue;
-            }
-            let (rows, options) = (totals.rows, CommitOptions::default());
-            let stored = ilmenite_stats::add_index(&self.store, meta.table.id, rows, &known, options).await;
-            if let Err(error) = stored {
-                tracing::warn!(job = meta.job_id, %error, "failed to store the statistics of a new index; the index will be published without them");
-            }
-        }
     }
 
     /// Waits for the reconciliation and verification task, and compares the checksums of the table and each

@@ -1,13 +1,14 @@
-//! Runs ADMIN UNDO DDL JOBS.
+//! Runs and previews ADMIN UNDO DDL JOBS.
 
 use std::cmp::Reverse;
 
 use ilmenite_alter::{DdlError, JobId, JobRequest};
 use ilmenite_error::{Error, Result};
+use ilmenite_infoschema::{check_job_control, check_statement_privileges};
 use ilmenite_session::SessionContext;
 use ilmenite_session::table_locks::renames_of;
 
-use crate::ddl_translate::{job_settings, submit, wait_for_end};
+use crate::ddl_translate::{PreviewRow, Previewer, job_settings, submit, wait_for_end, warn_of_breakage};
 
 /// Undoes the jobs, and returns their outcomes in the order of `ids`. The newest job is undone first, because
 /// it may depend on the others. For the same reason, a failure leaves the older jobs alone.
@@ -38,7 +39,7 @@ pub(super) async fn undo_jobs(ctx: &mut SessionContext, ids: &[JobId]) -> Result
 async fn undo_job(ctx: &mut SessionContext, id: JobId) -> Result<()> {
     let mut settings = job_settings(ctx)?;
     let statement = ctx.engine.ddl.prepare_undo(id, &mut settings).await?;
-    ilmenite_infoschema::check_statement_privileges(ctx, &statement)?;
+    check_statement_privileges(ctx, &statement)?;
     ctx.table_locks.check_ddl(&statement)?;
     let renames = renames_of(&statement);
     let request = JobRequest {
@@ -53,4 +54,29 @@ async fn undo_job(ctx: &mut SessionContext, id: JobId) -> Result<()> {
     }
     ctx.table_locks.follow(&renames);
     Ok(())
+}
+
+/// Returns the EXPLAIN rows for undoing the jobs, newest first. Fails if an undo would be rejected.
+pub(crate) async fn preview_undo(ctx: &mut SessionContext, ids: &[JobId]) -> Result<Vec<PreviewRow>> {
+    let mut newest_first = ids.to_vec();
+    newest_first.sort_by_key(|id| Reverse(*id));
+    let (mut previewer, mut rows) = (Previewer::begin(ctx).await?, Vec::new());
+    for id in newest_first {
+        check_job_control(ctx, id).await?;
+        let (mut settings, view) = (job_settings(ctx)?, previewer.simulation.schema());
+        let statement = ctx
+            .engine
+            .ddl
+            .prepare_simulated_undo(id, &view, &mut settings)
+            .await?;
+        check_statement_privileges(ctx, &statement)?;
+        let request = JobRequest {
+            statement,
+            query: String::new(),
+            settings,
+        };
+        rows.extend(previewer.apply_request(ctx, &request, false).await?);
+    }
+    warn_of_breakage(ctx, &rows);
+    Ok(rows)
 }

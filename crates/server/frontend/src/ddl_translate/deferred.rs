@@ -3,16 +3,13 @@
 //! The session translates the statement at submission, to report errors early and to learn which tables the job
 //! involves. The jobs before it may still change those tables, so the job translates its query again.
 
-use std::sync::{Arc, Weak};
-
-use futures::future::BoxFuture;
 use ilmenite_alter::{DdlStatement, InvolvedObject};
 use ilmenite_catalog::{Name, SchemaView};
-use ilmenite_ddl::{Job, JobHost};
+use ilmenite_ddl::Job;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_parser::Ddl;
 use ilmenite_session::temporary_tables::TemporaryTables;
-use ilmenite_session::{NodeServices, SessionContext, Warnings};
+use ilmenite_session::{SessionContext, Warnings};
 
 use super::fulltext::settings_in;
 use super::session_settings::SessionSettings;
@@ -70,46 +67,20 @@ pub(super) async fn wait_for_earlier_jobs(ctx: &SessionContext, ddl: &Ddl) -> Re
         .await
 }
 
-/// The services that this node's SQL layer offers to its DDL worker.
-pub(crate) struct SqlHost(Weak<NodeServices>);
-
-impl SqlHost {
-    pub(crate) fn install(services: &Arc<NodeServices>) {
-        services.ddl.set_host(Arc::new(SqlHost(Arc::downgrade(services))));
+/// Translates the query of a job that is starting. `session` is the result of `settings_for_job`.
+pub(super) fn resolve(job: &Job, session: &str, view: &SchemaView) -> ilmenite_alter::Result<DdlStatement> {
+    let damaged = || Error::bug(format!("the session settings of job {} cannot be read", job.id));
+    let settings: SessionSettings = serde_json::from_str(session).map_err(|_| damaged())?;
+    let zone = ilmenite_types::time_zone(&job.time_zone).ok_or_else(damaged)?;
+    let no_tables = TemporaryTables::default();
+    let ctx = settings.context(view, &no_tables, &zone)?;
+    // The session has already reported the warnings.
+    let mut statement = translate(&settings.parse(&job.query)?, &ctx, &mut Warnings::default())?;
+    for (new, submitted) in settings_in(&mut statement)
+        .into_iter()
+        .zip(settings_in(&mut job.statement.clone()))
+    {
+        std::mem::swap(new, submitted);
     }
-}
-
-impl JobHost for SqlHost {
-    fn resolve(&self, job: &Job, session: &str, view: &SchemaView) -> ilmenite_alter::Result<DdlStatement> {
-        let damaged = || Error::bug(format!("the session settings of job {} cannot be read", job.id));
-        let settings: SessionSettings = serde_json::from_str(session).map_err(|_| damaged())?;
-        let zone = ilmenite_types::time_zone(&job.time_zone).ok_or_else(damaged)?;
-        let no_tables = TemporaryTables::default();
-        let ctx = settings.context(view, &no_tables, &zone)?;
-        // The session has already reported the warnings.
-        let mut statement = translate(&settings.parse(&job.query)?, &ctx, &mut Warnings::default())?;
-        for (new, submitted) in settings_in(&mut statement)
-            .into_iter()
-            .zip(settings_in(&mut job.statement.clone()))
-        {
-            std::mem::swap(new, submitted);
-        }
-        Ok(statement)
-    }
-
-    fn kill<'a>(
-        &'a self,
-        connection_id: u64,
-        only_user: Option<&'a str>,
-    ) -> BoxFuture<'a, ilmenite_alter::Result<()>> {
-        Box::pin(async move {
-            match self.0.upgrade() {
-                Some(services) => Ok(services
-                    .kill_anywhere(connection_id, false, only_user.map(str::to_owned))
-                    .await?),
-                // The node is stopping, and the next owner continues the job.
-                None => Ok(()),
-            }
-        })
-    }
+    Ok(statement)
 }

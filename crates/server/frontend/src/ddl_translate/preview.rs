@@ -109,12 +109,16 @@ impl PreviewRow {
 /// would be rejected.
 pub(crate) async fn preview(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<PreviewRow>> {
     let rows = Previewer::begin(ctx).await?.apply(ctx, ddl).await?;
+    warn_of_breakage(ctx, &rows);
+    Ok(rows)
+}
+
+pub(crate) fn warn_of_breakage(ctx: &mut SessionContext, rows: &[PreviewRow]) {
     for row in rows.iter().filter(|row| row.how == "breaks") {
         let reason = row.info.trim_start_matches("warning: ");
         let message = format!("The change would break {}: {reason}", row.change);
         ctx.warnings.push(WarningLevel::Warning, code::unknown, message);
     }
-    Ok(rows)
 }
 
 /// Previews schema changes, each against the schema that the earlier ones would produce.
@@ -174,20 +178,30 @@ impl Previewer {
         ddl: &Ddl,
         statement: DdlStatement,
     ) -> Result<Vec<PreviewRow>> {
-        ctx.table_locks.check_ddl(&statement)?;
         let settings = job_settings(ctx)?;
         let request = JobRequest {
             query: String::new(),
             settings,
             statement,
         };
-        if asks_for_instant(ddl) {
-            check_instant(&mut self.simulation, &request).await?;
+        self.apply_request(ctx, &request, asks_for_instant(ddl)).await
+    }
+
+    /// Applies a job to the simulated schema, and returns its EXPLAIN rows.
+    pub(crate) async fn apply_request(
+        &mut self,
+        ctx: &mut SessionContext,
+        request: &JobRequest,
+        must_be_instant: bool,
+    ) -> Result<Vec<PreviewRow>> {
+        ctx.table_locks.check_ddl(&request.statement)?;
+        if must_be_instant {
+            check_instant(&mut self.simulation, request).await?;
         }
         let before = self.simulation.schema();
         // The preview reads from the store, which may be slow or unavailable, so it must be cancellable.
         let preview = ctx
-            .interruptible(self.simulation.apply(&request).err_into())
+            .interruptible(self.simulation.apply(request).err_into())
             .await?;
         let after = self.simulation.schema();
         for warning in &preview.warnings {

@@ -21,6 +21,7 @@ use serde::Serialize;
 
 use super::bulk_copy::{BulkCopy, creates_by_import, may_copy};
 use super::script::explain_script;
+use crate::admin::preview_undo;
 use crate::ddl_translate::{PreviewRow, preview};
 
 /// The EXPLAIN note for statements that the `bulk_copy` module attempts as a bulk import.
@@ -48,6 +49,10 @@ pub(crate) async fn explain(
             result
         }
         ExplainTarget::Ddl(ddl) if !explain.analyze => of_change(ctx, ddl)
+            .await
+            .and_then(|rows| changes_shown(rows, explain.format)),
+        ExplainTarget::Undo(ids) if !explain.analyze => preview_undo(ctx, ids)
+            .boxed()
             .await
             .and_then(|rows| changes_shown(rows, explain.format)),
         ExplainTarget::Script { texts, validates } if !explain.analyze => {

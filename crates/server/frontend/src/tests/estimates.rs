@@ -410,3 +410,31 @@ async fn rows_that_are_flushed_during_an_estimate_are_counted_once() {
     let (plan, ()) = tokio::join!(rows(s, "EXPLAIN SELECT * FROM t"), flush);
     assert!(plan[0].contains(&format!("|{ROWS}.00|")), "{plan:?}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rewritten_column_has_statistics_when_it_becomes_public() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    ok(s, "CREATE TABLE t (id INT PRIMARY KEY, state ENUM('new', 'done'), loud VARCHAR(9) AS (UPPER(state)), KEY (state), KEY (loud))").await;
+    let values = (0..2_000).map(|id| format!("({id}, {})", if id < 4 { 1 } else { 2 }));
+    ok(
+        s,
+        &format!(
+            "INSERT INTO t (id, state) VALUES {}",
+            Vec::from_iter(values).join(",")
+        ),
+    )
+    .await;
+    ok(s, "ANALYZE TABLE t").await;
+    for change in [
+        "MODIFY state VARCHAR(9)",
+        "MODIFY state VARCHAR(9) COLLATE utf8mb4_general_ci",
+        "CONVERT TO CHARACTER SET latin1",
+    ] {
+        ok(s, &format!("ALTER TABLE t {change}")).await;
+        for from in ["t WHERE state = 'new'", "t WHERE loud = 'NEW'", "t"] {
+            let error = error_of(s, from).await;
+            assert!(error < 1.5, "{change}: {from}: {error}");
+        }
+    }
+}

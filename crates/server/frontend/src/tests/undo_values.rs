@@ -440,3 +440,29 @@ async fn a_dropped_partial_index_fails_no_write() {
     assert_eq!(undone(a, &job).await, ["2"]);
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn explain_previews_several_undos_and_what_they_break() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    let renamed = change(
+        a,
+        "CREATE TABLE t (id INT PRIMARY KEY, old INT); ALTER TABLE t RENAME COLUMN old TO c",
+    )
+    .await;
+    let added = change(a, "ALTER TABLE t ADD extra INT").await;
+    run(
+        a,
+        "INSERT INTO t VALUES (1, 2, 3); CREATE TRIGGER b BEFORE INSERT ON t FOR EACH ROW SET NEW.c = 1",
+    )
+    .await;
+    let preview = rows(a, &format!("EXPLAIN ADMIN UNDO DDL JOBS {renamed}, {added}")).await;
+    let position = |word: &str| preview.iter().position(|row| row.contains(word));
+    assert!(
+        position("destructive").is_some() && position("destructive") < position("breaks"),
+        "{preview:?}"
+    );
+    assert_eq!(rows(a, "SELECT c + extra FROM t").await, ["5"]);
+    assert_eq!(undo_of(a, &added).await, "successful");
+    fails(a, &format!("EXPLAIN ADMIN UNDO DDL JOBS {added}")).await;
+}
