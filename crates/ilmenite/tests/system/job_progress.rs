@@ -104,7 +104,7 @@ async fn a_forced_job_kills_the_blocking_connections_that_its_user_may_kill() {
     let mut blockers = block().await;
     let id = value(&mut dba, "ALTER TABLE test.t ADD c INT").await;
     let is_blocked = |job: &job::Job| job.comments.matches("blocked by connection").count() == 2;
-    job::wait_for(&mut dba, id.parse().unwrap(), 60, "both blockers", is_blocked).await;
+    job::wait_for(&mut admin, id.parse().unwrap(), 60, "both blockers", is_blocked).await;
     assert!(rows(&mut dba, &format!("ADMIN FORCE DDL JOBS {id}")).await[0][1].contains("1095"));
     tokio::time::sleep(Duration::from_millis(1500)).await;
     run(&mut blockers[0], "SELECT 1").await;
