@@ -76,6 +76,7 @@ SLICES = [
             f'{ORACLE} --minutes 2 --family beside-mysql --peer "$ILMENITE_MYSQLD"',
         ),
     ),
+    Slice("memory", modules("survival::memory::memory_hungry")),
     Slice("survival", modules("survival", "memory")),
     Slice("server", "ilmenite/"),
     Slice("libraries", ""),
