@@ -131,19 +131,15 @@ impl Worker {
             self.write(stored, next, term, StepAction::JobOnly).await?;
             return Ok(DriverControl::Next);
         }
-        // The first step of a rollback only lifts rules and stops adding entries, which is compatible with every
-        // earlier state. It does not wait for the previous version, so that a blocked job enforces nothing.
+        self.wait_for_next_step(stored, term, live, waits, interrupt)
+            .await?;
         if job.state == JobState::Cancelling {
-            let error = next.error.get_or_insert(DdlError::JobCancelled);
-            // The further steps wait for the transactions that caused a timeout, so the client gets its error now.
-            next.is_outcome_ready |= matches!(error, DdlError::LockWaitTimeout);
+            next.error.get_or_insert(DdlError::JobCancelled);
             self.stop_tasks(job, &DdlError::JobCancelled, term, interrupt)
                 .await?;
             self.write(stored, next, term, StepAction::BeginRollback).await?;
             return Ok(DriverControl::Next);
         }
-        self.wait_for_next_step(stored, term, live, waits, interrupt)
-            .await?;
         self.check_load_is_awaited(job).await?;
         next.retry = None;
         if next.real_start_ts.0 == 0 {

@@ -77,29 +77,6 @@ async fn a_statement_may_name_a_column_that_an_earlier_job_is_adding() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_that_has_timed_out_enforces_nothing() {
-    let node = Node::open().await;
-    let (a, idle) = (&mut node.session(), &mut node.session());
-    ok(a, "SET lock_wait_timeout = 1").await;
-    for clause in [
-        "MODIFY n INT NOT NULL",
-        "ADD CHECK (n IS NOT NULL)",
-        "MODIFY s INT",
-        "ADD g INT AS (s + 1) STORED",
-    ] {
-        all(
-            idle,
-            "CREATE TABLE t (n INT, s VARCHAR(9)); BEGIN; SELECT * FROM t",
-        )
-        .await;
-        assert_eq!(fails(a, &format!("ALTER TABLE t {clause}")).await, 1205);
-        all(a, "INSERT INTO t VALUES (NULL, 'x'); UPDATE t SET s = 'y'").await;
-        all(idle, "COMMIT; ADMIN CHECK TABLE t; DROP TABLE t").await;
-    }
-    node.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn blocked_jobs_leave_their_slots_to_others() {
     let node = Node::open().await;
     let (a, idle) = (&mut node.session(), &mut node.session());
