@@ -18,8 +18,8 @@ pub use cost::BuildCost;
 pub(crate) use event::EVENT_PREFIX;
 pub use event::{EventKind, JobEvent};
 pub use kind::JobType;
-pub(crate) use plan::Rollback;
 pub use plan::{ChangeWorkKind, JobPlan};
+pub(crate) use plan::{Rollback, StageJump};
 pub use stage::JobStage;
 
 use ilmenite_alter::schema::SubJob;

@@ -4,6 +4,7 @@ mod dependencies;
 mod documents;
 mod features;
 mod ignored_tests;
+mod job_stages;
 mod layers;
 mod monitoring;
 mod serialized_names;

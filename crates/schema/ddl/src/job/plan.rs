@@ -1,14 +1,15 @@
 //! The table of stages: for each kind of job, its stages in order and its irreversible step.
 //!
 //! A job's first step chooses a `JobPlan`. The driver, the rollback and the dry run of a preview then all
-//! follow that plan's row. `worker::outcome` maps each stage to its action.
+//! follow that plan's row. `worker::outcome` maps each stage to its action. Only this module assigns a job's
+//! stage.
 
 use ilmenite_alter::{AlterAction, VerifyLevel};
 use ilmenite_store::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::Job;
 use super::stage::JobStage::{self, *};
+use super::{Job, JobState};
 
 /// The kind of a job, which determines its stages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -260,7 +261,32 @@ pub(crate) enum Rollback {
     Impossible,
 }
 
+/// A move to a stage that is not simply the next one in the job's row of the table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StageJump {
+    /// The job has asked for table locks, and repeats its first step under them.
+    Lock,
+    /// The change is published, and the job removes the objects that it dropped.
+    Drop,
+    RollBack,
+    /// The job has no step left, and ends in this state.
+    Finish(JobState),
+}
+
 impl Job {
+    /// Moves to the stage of `jump`, and to the state that belongs to that stage.
+    pub(crate) fn jump(&mut self, jump: StageJump) {
+        (self.stage, self.state) = match jump {
+            StageJump::Lock => (Locked, JobState::Running),
+            StageJump::Drop => (Dropping, JobState::Running),
+            StageJump::RollBack => (RollingBack, JobState::RollingBack),
+            StageJump::Finish(state) => {
+                debug_assert!(state.is_finished());
+                (Finish, state)
+            }
+        };
+    }
+
     /// Ends the first step of a job that follows `plan`.
     pub(crate) fn start_plan(&mut self, plan: JobPlan) {
         (self.plan, self.stage) = (plan, Begin);

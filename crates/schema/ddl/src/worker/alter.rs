@@ -11,7 +11,7 @@ use ilmenite_catalog::{IndexInfo, LockMode, SchemaInfo, SchemaState, TableInfo};
 
 use super::local_indexes::begin_local_change;
 use super::step::Step;
-use crate::job::{JobPlan, JobStage};
+use crate::job::{JobPlan, StageJump};
 
 impl Step<'_> {
     /// Validates the whole ALTER TABLE and creates its new objects. An ALTER TABLE without new objects is
@@ -179,7 +179,7 @@ impl Step<'_> {
             .any(|s| s.removed_indexes().next().is_some() || s.removed_column().is_some());
         let adds = self.job.adds_index_or_column();
         if drops && !blocking {
-            self.job.stage = JobStage::Dropping;
+            self.job.jump(StageJump::Drop);
             self.job.schema_state = if adds {
                 SchemaState::Public
             } else {

@@ -15,7 +15,8 @@ use super::lock_attempts::WaitHistory;
 use super::outcome::{StepAction, StepError, StepResult};
 use super::{RunningJob, Worker};
 use crate::job::{
-    EventKind, Job, JobStage, JobState, JobType, Rollback, history_key, job_key, source_key, storage_key,
+    EventKind, Job, JobStage, JobState, JobType, Rollback, StageJump, history_key, job_key, source_key,
+    storage_key,
 };
 
 /// The delay before rereading a job's row that was changed concurrently.
@@ -164,7 +165,7 @@ impl Worker {
 
     async fn cancel_unstarted(&self, stored: &StoredMetadataRow<Job>, term: &OwnerTerm) -> StepResult<()> {
         let mut next = stored.value.clone();
-        (next.state, next.stage) = (JobState::Cancelled, JobStage::Finish);
+        next.jump(StageJump::Finish(JobState::Cancelled));
         next.error.get_or_insert(DdlError::JobCancelled);
         self.write(stored, next, term, StepAction::JobOnly).await?;
         Ok(())

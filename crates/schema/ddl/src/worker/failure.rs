@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Worker;
 use super::outcome::{StepAction, StepError, StepResult};
-use crate::job::{Job, JobStage, JobState, Rollback};
+use crate::job::{Job, JobStage, JobState, Rollback, StageJump};
 
 /// The backoff for a job row that cannot be read or written. It is unlimited, because the job cannot end
 /// until its row is accessible.
@@ -134,8 +134,7 @@ impl Worker {
             .clone();
         next.retry = None;
         let action = if next.rollback() == Rollback::Unnecessary {
-            next.state = JobState::Cancelled;
-            next.stage = JobStage::Finish;
+            next.jump(StageJump::Finish(JobState::Cancelled));
             StepAction::JobOnly
         } else if next.stage == JobStage::Locked {
             StepAction::RollBackImmediately

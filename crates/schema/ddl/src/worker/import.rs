@@ -8,7 +8,7 @@ use ilmenite_table::row_handles;
 use super::Worker;
 use super::outcome::{StepError, StepResult};
 use super::step::Step;
-use crate::job::{Job, JobPlan, JobStage};
+use crate::job::{Job, JobPlan, StageJump};
 use ilmenite_backfill::BackfillTotals;
 use ilmenite_backfill::conflicts_table::{conflicts_table, last_captured_id};
 
@@ -101,7 +101,7 @@ pub(super) fn restart_with_shadow_table(job: &mut Job, why: &str) {
         (import.state.in_place, import.state.needs_shadow_table) = (false, true);
     }
     job.restart_build();
-    job.stage = JobStage::Locked;
+    job.jump(StageJump::Lock);
 }
 
 /// Rejects an import that could replace rows referenced by foreign keys, because an import performs no

@@ -16,7 +16,7 @@ use ilmenite_store::{Check, Transaction};
 
 use super::outcome::StepAction;
 use super::step::Step;
-use crate::job::{Job, JobStage, JobState};
+use crate::job::{Job, JobStage, JobState, StageJump};
 
 /// The length of the lock attempt of a job that has inherited a session's locks. Ending the attempt would let
 /// the waiting statements overtake the job, so it is normally `lock_wait_timeout` that limits the wait.
@@ -237,8 +237,7 @@ impl Step<'_> {
     pub(super) async fn lock(&mut self, tables: &[(TableId, LockMode)]) -> Result<()> {
         self.names.locks.take(self.txn, tables).await?;
         if self.job.stage == JobStage::Begin {
-            self.job.stage = JobStage::Locked;
-            self.job.state = JobState::Running;
+            self.job.jump(StageJump::Lock);
         }
         Ok(())
     }
@@ -346,7 +345,7 @@ impl Step<'_> {
                 .await?;
             self.txn.require(stored.key.clone(), Some(stored.raw.clone()));
             let mut started = job.clone();
-            (started.state, started.stage) = (JobState::Running, JobStage::Locked);
+            started.jump(StageJump::Lock);
             started.max_block_ms = job.max_block_ms.max(INHERITED_BLOCK_MS);
             self.txn.put(stored.key.clone(), encode(&started)?, Check::None)?;
         }

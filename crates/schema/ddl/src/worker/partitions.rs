@@ -11,7 +11,7 @@ use ilmenite_store::KeyRange;
 use ilmenite_table::{max_auto_id, ranges_only_in};
 
 use super::step::Step;
-use crate::job::{JobPlan, JobStage, JobState, JobStore};
+use crate::job::{JobPlan, JobStore, StageJump};
 
 impl Step<'_> {
     pub(super) async fn change_partitions(
@@ -49,8 +49,7 @@ impl Step<'_> {
         if table.maintained_indexes().any(IndexInfo::is_global) && !removed_ids.is_empty() {
             // The removed partitions' global index entries are deleted online, after the table is unlocked.
             self.job.removed_partitions = removed_ids;
-            self.job.state = JobState::Running;
-            self.job.stage = JobStage::Dropping;
+            self.job.jump(StageJump::Drop);
         }
         Ok(())
     }

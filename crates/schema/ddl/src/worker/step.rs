@@ -14,7 +14,7 @@ use super::outcome::StepAction;
 use super::programs::check_triggers_stay;
 use super::schema_objects::{TEMPORARY, check_kind, unknown_table};
 use super::step_catalog::StepCatalog;
-use crate::job::{Job, JobStage, JobState};
+use crate::job::{Job, JobStage, JobState, StageJump};
 
 /// A job step in progress, with its transaction.
 pub(super) struct Step<'a> {
@@ -224,8 +224,7 @@ impl<'a> Step<'a> {
 
     pub(super) fn mark_done(&mut self, state: SchemaState) {
         self.job.schema_state = state;
-        self.job.state = JobState::Done;
-        self.job.stage = JobStage::Finish;
+        self.job.jump(StageJump::Finish(JobState::Done));
     }
 
     /// Returns `error`, unless `lenient` is set for `IF [NOT] EXISTS`. In that case the error becomes a note,
@@ -488,8 +487,7 @@ impl<'a> Step<'a> {
         self.roll_back_repartitioning(&mut table)?;
         self.update_foreign_keys(&schema, &before, &mut table).await?;
         self.names.update_table(self.txn, &schema, &table).await?;
-        self.job.state = JobState::RollingBack;
-        self.job.stage = JobStage::RollingBack;
+        self.job.jump(StageJump::RollBack);
         self.job.schema_state = SchemaState::DeleteOnly;
         Ok(())
     }
@@ -502,8 +500,7 @@ impl<'a> Step<'a> {
         if reached.is_some() {
             self.names.update_table(self.txn, &schema, &table).await?;
         }
-        self.job.state = JobState::RollingBack;
-        self.job.stage = JobStage::RollingBack;
+        self.job.jump(StageJump::RollBack);
         self.job.schema_state = reached.unwrap_or(SchemaState::None);
         if self.job.schema_state == SchemaState::None {
             self.end_rollback(&table)?;
@@ -548,8 +545,7 @@ impl<'a> Step<'a> {
         }
         self.discard_abandoned_copy()?;
         self.job.schema_state = SchemaState::None;
-        self.job.state = JobState::RollbackDone;
-        self.job.stage = JobStage::Finish;
+        self.job.jump(StageJump::Finish(JobState::RollbackDone));
         Ok(())
     }
 }
