@@ -116,6 +116,15 @@ impl TransactionPins {
         PinOutcome::As(now.clone())
     }
 
+    /// Replaces the pinned definition of a table by one that differs only in the foreign keys that reference it.
+    /// The metadata lock keeps its schema version, so that jobs still wait for the transaction.
+    pub fn relink(&mut self, table: TableRef) {
+        let mut holding = self.cell.holding.lock();
+        if let Some(pin) = holding.pins.iter_mut().find(|pin| pin.table.id == table.id) {
+            pin.table = table;
+        }
+    }
+
     /// Returns the id under which this connection holds table locks.
     pub fn session(&self) -> &SessionId {
         &self.session

@@ -171,6 +171,11 @@ impl SessionTxn {
         Ok(pinned)
     }
 
+    /// See `TransactionPins::relink`.
+    pub(crate) fn relink(&self, table: ilmenite_catalog::TableRef) {
+        self.pins.lock().relink(table);
+    }
+
     /// Records that a job has committed on behalf of the current statement.
     pub fn note_job_commit(&self) {
         *self.last_commit.lock() = Some(Timestamp::MAX);

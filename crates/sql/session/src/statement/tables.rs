@@ -1,10 +1,12 @@
 //! Resolves the tables that a statement uses against a schema version, pins their definitions with metadata
 //! locks until the transaction ends, and loads their statistics.
 
+mod related;
+
 use std::sync::Arc;
 
 use ilmenite_auth::UserPrivileges;
-use ilmenite_catalog::{ForeignKeyBackReference, PinOutcome, SchemaView, TableId, TableInfo, TableRef};
+use ilmenite_catalog::{PinOutcome, TableRef};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::UserVariable;
 use ilmenite_parser::sql::{self, Statement, Walk, walk_relations};
@@ -22,6 +24,7 @@ use crate::context::SessionContext;
 use crate::statement_variables::variable_type;
 use crate::table_stats_cache::EstimateExpiry;
 use crate::txn;
+use related::KeyChanges;
 
 /// The tables that a statement's names resolve to.
 #[derive(Debug, Default)]
@@ -106,24 +109,37 @@ impl StatementTables {
             _ => usize::MAX,
         };
         add_names(statement, current, &mut names);
-        StatementTables::named(ctx, names, written).await
+        StatementTables::named(ctx, names, written, KeyChanges::for_statement(statement)).await
     }
 
     /// Resolves and pins the statement's tables for reading only, in order to plan the statement without
     /// running it.
     pub async fn to_describe(ctx: &SessionContext, statement: &Statement) -> Result<Self> {
-        StatementTables::named(ctx, names_in(statement, ctx.database.as_deref()), 0).await
+        StatementTables::named(
+            ctx,
+            names_in(statement, ctx.database.as_deref()),
+            0,
+            KeyChanges::Any,
+        )
+        .await
     }
 
     /// Resolves and pins the tables that a standalone expression references.
     pub(super) async fn of_expr(ctx: &SessionContext, expr: &sql::Expr) -> Result<Self> {
-        StatementTables::named(ctx, names_in(expr, ctx.database.as_deref()), 0).await
+        StatementTables::named(ctx, names_in(expr, ctx.database.as_deref()), 0, KeyChanges::Any).await
     }
 
-    async fn named(ctx: &SessionContext, names: Vec<(String, String)>, written: usize) -> Result<Self> {
+    async fn named(
+        ctx: &SessionContext,
+        names: Vec<(String, String)>,
+        written: usize,
+        changes: KeyChanges<'_>,
+    ) -> Result<Self> {
         let mut tables = StatementTables::default();
         for (at, (database, table)) in names.into_iter().enumerate() {
-            tables.add(ctx, &database, &table, at < written).await?;
+            tables
+                .add_with(ctx, &database, &table, at < written, changes)
+                .await?;
         }
         Ok(tables)
     }
@@ -137,6 +153,17 @@ impl StatementTables {
         database: &str,
         table: &str,
         writes: bool,
+    ) -> Result<()> {
+        self.add_with(ctx, database, table, writes, KeyChanges::Any).await
+    }
+
+    async fn add_with(
+        &mut self,
+        ctx: &SessionContext,
+        database: &str,
+        table: &str,
+        writes: bool,
+        changes: KeyChanges<'_>,
     ) -> Result<()> {
         let first = self.tables.len();
         let access = |in_view| Access {
@@ -157,57 +184,7 @@ impl StatementTables {
                 behind.extend(self.add_one(ctx, &database, &table, access(true)).await?);
             }
         }
-        self.add_related_tables(ctx, first).await
-    }
-
-    /// Pins the definitions of the foreign key parents and children of each written table, starting at
-    /// position `first` in the list of resolved tables. Children with cascading actions are pinned for
-    /// writing.
-    async fn add_related_tables(&mut self, ctx: &SessionContext, first: usize) -> Result<()> {
-        let mut at = first;
-        while let Some(named) = self.tables.get(at) {
-            at += 1;
-            let keys = &named.found.info.foreign_keys;
-            if !named.access.writes || keys.is_empty() {
-                continue;
-            }
-            check_related_tables_not_replaced(&ctx.schema(), &named.found.info)?;
-            let follows =
-                |r: &ForeignKeyBackReference| r.on_delete.changes_rows() || r.on_update.changes_rows();
-            let parents = keys.own.iter().filter_map(|key| Some((key.parent?.table, false)));
-            let children = keys.referred_by.iter().map(|r| (r.child.table, follows(r)));
-            for (id, writes) in parents.chain(children).collect::<Vec<_>>() {
-                self.add_related_table(ctx, id, writes).await?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Pins the table `id` if it exists. Its name is looked up again after each attempt, because the lock for which
-    /// the attempt waited may have been that of a RENAME.
-    async fn add_related_table(&mut self, ctx: &SessionContext, id: TableId, writes: bool) -> Result<()> {
-        let access = Access {
-            writes,
-            in_view: true,
-            tied: true,
-        };
-        for _ in 0..RESOLVE_ATTEMPTS {
-            let mut known = self.tables.iter().filter(|known| known.found.info.id == id);
-            if known.any(|known| known.access.writes >= writes) {
-                return Ok(());
-            }
-            let view = ctx.schema();
-            let Some((schema, table)) = view.schema_of(id).zip(view.table_by_id(id)) else {
-                return Ok(());
-            };
-            let (database, name) = (&schema.name.original, &table.name.original);
-            // A table that is still being created cannot be found by name, and has no rows.
-            if view.table(database, name).is_none_or(|named| named.id != id) {
-                return Ok(());
-            }
-            self.add_one(ctx, database, name, access).await?;
-        }
-        Err(Error::schema_changed())
+        self.add_related_tables(ctx, first, changes).await
     }
 
     /// Resolves and pins one table. If the table is a view, returns the names of the tables that the view
@@ -298,9 +275,11 @@ impl StatementTables {
 
     /// Returns the earliest snapshot timestamp at which the statement can read its tables: the latest time at
     /// which any of them was created or had its rows rewritten. A pessimistic transaction reads written or
-    /// locked tables at the latest version instead of its snapshot, so those tables are excluded.
+    /// locked tables, and checks foreign keys, at the latest version instead of its snapshot, so those tables
+    /// are excluded.
     pub(super) fn rows_since(&self, mode: TxnMode) -> u64 {
-        let by_snapshot = |named: &&NamedTable| mode == TxnMode::Optimistic || !named.access.writes;
+        let by_snapshot =
+            |named: &&NamedTable| mode == TxnMode::Optimistic || !(named.access.writes || named.access.tied);
         let since = self
             .used()
             .filter(by_snapshot)
@@ -528,31 +507,5 @@ impl PlanContext for PlanView<'_> {
 
     fn system_variable_type(&self, name: &str) -> Result<FieldType> {
         variable_type(name)
-    }
-}
-
-/// Fails with error 1412 if a foreign key parent or child of `pinned`, the table definition that the
-/// transaction uses, has since been replaced by a new table, for example by an import. Constraint checks
-/// would otherwise miss the rows of the new table.
-fn check_related_tables_not_replaced(view: &SchemaView, pinned: &TableInfo) -> Result<()> {
-    fn tied(table: &TableInfo) -> impl Iterator<Item = TableId> {
-        let parents = table
-            .foreign_keys
-            .own
-            .iter()
-            .filter_map(|key| Some(key.parent?.table));
-        parents.chain(
-            table
-                .foreign_keys
-                .referred_by
-                .iter()
-                .map(|referral| referral.child.table),
-        )
-    }
-    let has_lost_one = tied(pinned).any(|id| view.table_by_id(id).is_none());
-    let has_new_one = |now: &TableRef| tied(now).any(|id| tied(pinned).all(|known| known != id));
-    match has_lost_one && view.table_by_id(pinned.id).is_some_and(has_new_one) {
-        true => Err(Error::table_changed()),
-        false => Ok(()),
     }
 }
