@@ -610,6 +610,7 @@ impl TableInfo {
             (check.enforced, check.state) = (check.is_validated(), SchemaState::Public);
         }
         self.foreign_keys.own.retain(|key| is_public(key.state));
+        self.remove_pending_partitions();
         self.retained_indexes.clear();
         self.kept_columns.clear();
         self.undone = NonUndoableJobs::default();

@@ -28,6 +28,8 @@ const MAXVALUE_KEY_BYTE: u8 = 0xff;
 pub struct Partitioner {
     kind: PartitionKind,
     ids: Vec<TableId>,
+    /// The number of leading partitions that accept new rows. A job is still adding the others.
+    published: usize,
     /// The partition ids in ascending order, each with its position in `ids`.
     by_id: Vec<(TableId, usize)>,
     /// The positions of the partitioning columns.
@@ -94,6 +96,7 @@ impl Partitioner {
         let mut partitioner = Partitioner {
             kind: partition.kind,
             ids,
+            published: partition.published().len(),
             by_id,
             reads_timestamps: columns.iter().any(is_timestamp),
             columns,
@@ -175,6 +178,18 @@ impl Partitioner {
             }
             PartitionMapping::Modulo => None,
         })
+    }
+
+    /// Returns the id of the partition to which a statement may write a row, whose previous version was in the
+    /// partition `from`.
+    pub(crate) fn destination(
+        &self,
+        row: &[Datum],
+        zone: Option<&TimeZone>,
+        from: Option<TableId>,
+    ) -> Result<Option<TableId>> {
+        let accepts = |at: &usize| *at < self.published || from == Some(self.ids[*at]);
+        Ok(self.locate(row, zone)?.filter(accepts).map(|at| self.ids[at]))
     }
 
     /// Returns the partitions that may contain rows whose partitioning key is in `start..end`. An empty `end`

@@ -38,6 +38,7 @@ mod job_control;
 mod job_privileges;
 mod large_queries;
 mod load_data_as_import;
+mod lock_free_changes;
 mod locking_reads;
 mod multi_row_inserts;
 mod nested_statements;

@@ -345,7 +345,8 @@ fn partitions<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFutu
         let mut rows = Vec::new();
         for (schema, table) in stored_tables(ctx, filter) {
             ctx.statement.check()?;
-            for (at, id) in table.physical_ids().enumerate() {
+            let count = table.partition.as_ref().map_or(1, |of| of.published().len());
+            for (at, id) in table.physical_ids().enumerate().take(count) {
                 let size = match filter.reads(MEASURED) {
                     true => {
                         let size = TableSizeEstimate::of_one(ctx, id).await?;

@@ -13,7 +13,7 @@
 //! that nodes that write entries never coexist with nodes that ignore the index, which would corrupt a unique
 //! index.
 
-use ilmenite_catalog::{ColumnId, ColumnInfo, IndexId, SchemaState, TableInfo};
+use ilmenite_catalog::{ColumnId, ColumnInfo, ColumnTransition, IndexId, SchemaState, TableInfo};
 use ilmenite_types::FieldFlags;
 
 use super::clause_order::in_mysql_order;
@@ -296,6 +296,16 @@ pub fn rollback_alter(table: &mut TableInfo, subjobs: &[SubJob]) {
     end_type_changes(table);
     end_checks(table, subjobs);
     abandon_retention(table);
+    let is_added = |id| subjobs.iter().any(|subjob| subjob.added_column() == Some(id));
+    for column in table
+        .columns
+        .iter_mut()
+        .filter(|column| column.is_generated() && is_added(column.id))
+    {
+        // Writers tolerate a value that they cannot compute for a column in this state.
+        (column.state, column.transition) =
+            (SchemaState::DeleteOnly, Some(ColumnTransition::ReplacedGenerated));
+    }
     for index in &mut table.indexes {
         if index.state.deletes() && subjobs.iter().any(|s| s.added_index() == Some(index.id)) {
             index.state = SchemaState::DeleteOnly;
@@ -310,6 +320,7 @@ pub fn rollback_step(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<Option
     end_type_changes(table);
     end_checks(table, subjobs);
     abandon_retention(table);
+    table.remove_pending_partitions();
     let indexes: Vec<IndexId> = subjobs.iter().filter_map(SubJob::added_index).collect();
     let columns: Vec<ColumnId> = subjobs.iter().filter_map(SubJob::added_column).collect();
     let reached = advance_removal(table, &indexes, &columns)?;

@@ -136,7 +136,9 @@ impl DdlStatement {
             | DdlStatement::ImportInto(_)
             | DdlStatement::ReplaceTable(_)
             | DdlStatement::RenameTables { .. } => true,
-            DdlStatement::AlterPartitions { change, .. } => !change.copies_rows() && !self.is_exchange(),
+            DdlStatement::AlterPartitions { change, .. } => {
+                matches!(change, PartitionChange::Drop(_) | PartitionChange::Truncate(_))
+            }
             DdlStatement::Program(change) => change.table().is_some(),
             _ => self.changes_only_locks() && !self.unlocks(),
         }

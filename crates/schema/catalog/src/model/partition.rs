@@ -93,6 +93,11 @@ impl PartitionInfo {
         let lower = name.to_lowercase();
         self.definitions.iter().position(|one| one.name.lower == lower)
     }
+
+    /// Returns the partitions other than those that a job is still adding.
+    pub fn published(&self) -> &[PartitionDefinition] {
+        &self.definitions[..self.definitions.partition_point(|one| !one.is_pending)]
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -109,6 +114,15 @@ pub struct PartitionDefinition {
     pub in_values: Vec<Vec<String>>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub comment: String,
+    /// Whether a job is still adding the partition. Statements then read it and keep its rows, because a newer
+    /// transaction may have written some. They do not show it or put rows into it, because an older transaction
+    /// would miss them. Such partitions come last.
+    #[serde(
+        rename = "ilmenite_pending",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub is_pending: bool,
     #[serde(flatten)]
     pub unknown: UnknownFields,
 }
@@ -122,6 +136,7 @@ impl PartitionDefinition {
             less_than: Vec::new(),
             in_values: Vec::new(),
             comment: String::new(),
+            is_pending: false,
             unknown: UnknownFields::default(),
         }
     }
@@ -173,6 +188,21 @@ impl std::fmt::Debug for CompiledPartitioning {
 }
 
 impl TableInfo {
+    pub fn has_pending_partitions(&self) -> bool {
+        let last = self.partition.as_ref().and_then(|of| of.definitions.last());
+        last.is_some_and(|last| last.is_pending)
+    }
+
+    pub fn remove_pending_partitions(&mut self) {
+        if self.has_pending_partitions()
+            && let Some(partition) = &mut self.partition
+        {
+            partition.definitions.retain(|one| !one.is_pending);
+            partition.num = partition.definitions.len() as u64;
+            partition.compiled = CompiledPartitioning::default();
+        }
+    }
+
     /// Returns the ids that prefix the table's row keys: its partitions' ids, or its own id if it is
     /// unpartitioned.
     pub fn physical_ids(&self) -> impl Iterator<Item = TableId> {

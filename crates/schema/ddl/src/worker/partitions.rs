@@ -1,11 +1,12 @@
 //! The job steps that add, drop, truncate, exchange and reorganize partitions. Like a table, a partition is
-//! switched under an exclusive table lock, so two nodes never disagree about which partition holds a row.
+//! switched under an exclusive table lock, so two nodes never disagree about which partition holds a row. A new
+//! RANGE or LIST partition needs no lock, because it receives no row until every transaction knows it.
 
 use ilmenite_alter::schema::{PartitionExchange, change_partitions, end_exchange, repartitioned_table};
 use ilmenite_alter::{DdlError, PartitionChange, Result, ReversibleChange, TableName};
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{
-    IndexInfo, LockMode, Meta, Name, RepartitionTarget, SchemaState, TableInfo, pending_deletion,
+    IndexInfo, LockMode, Meta, Name, RepartitionTarget, SchemaInfo, SchemaState, TableInfo, pending_deletion,
 };
 use ilmenite_store::KeyRange;
 use ilmenite_table::{max_auto_id, ranges_only_in};
@@ -31,26 +32,45 @@ impl Step<'_> {
         self.job.table_id = table.id;
         let before = table.clone();
         let removed_ids = change_partitions(&mut table, change)?;
-        if !removed_ids.is_empty() {
-            // An older snapshot must not read the table, because the rows of the removed partitions would be
-            // missing.
-            table.rows_since = self.txn.start_ts().0;
-        }
         self.names.assign_partition_ids(self.txn, &mut table).await?;
-        self.names.locks.need(table.id, LockMode::Write);
-        if removed_ids.is_empty() {
-            self.record_partitioning(&before, &table);
-            self.open_undo_window(&mut table);
-        } else {
-            self.delete_partitions(&schema, before, &removed_ids).await?;
+        if let PartitionChange::Add(added) = change {
+            let definitions = table.partition.iter_mut().flat_map(|of| &mut of.definitions);
+            for definition in definitions.rev().take(added.len()) {
+                definition.is_pending = true;
+            }
+            self.names.update_table(self.txn, &schema, &table).await?;
+            self.job.schema_state = SchemaState::WriteOnly;
+            self.job.start_plan(JobPlan::Prepared);
+            return Ok(());
         }
+        // An older snapshot must not read the table, because the rows of the removed partitions would be missing.
+        table.rows_since = self.txn.start_ts().0;
+        self.names.locks.need(table.id, LockMode::Write);
+        self.delete_partitions(&schema, before, &removed_ids).await?;
         self.names.update_table(self.txn, &schema, &table).await?;
         self.mark_done(SchemaState::Public);
-        if table.maintained_indexes().any(IndexInfo::is_global) && !removed_ids.is_empty() {
+        if table.maintained_indexes().any(IndexInfo::is_global) {
             // The removed partitions' global index entries are deleted online, after the table is unlocked.
             self.job.removed_partitions = removed_ids;
             self.job.jump(StageJump::Drop);
         }
+        Ok(())
+    }
+
+    pub(super) async fn publish_added_partitions(
+        &mut self,
+        schema: &SchemaInfo,
+        mut table: TableInfo,
+    ) -> Result<()> {
+        let mut before = table.clone();
+        before.remove_pending_partitions();
+        for definition in table.partition.iter_mut().flat_map(|of| &mut of.definitions) {
+            definition.is_pending = false;
+        }
+        self.record_partitioning(&before, &table);
+        self.open_undo_window(&mut table);
+        self.names.update_table(self.txn, schema, &table).await?;
+        self.mark_done(SchemaState::Public);
         Ok(())
     }
 

@@ -387,7 +387,10 @@ impl<'a> Step<'a> {
             self.mark_done(SchemaState::Public);
             return Ok(());
         }
-        self.publish_to(schema, table).await
+        match table.has_pending_partitions() {
+            true => self.publish_added_partitions(&schema, table).await,
+            false => self.publish_to(schema, table).await,
+        }
     }
 
     /// Sets the earliest snapshot at which each built index is readable. For unique indexes, it also

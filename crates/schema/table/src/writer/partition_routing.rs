@@ -35,16 +35,14 @@ impl TableWriter {
         }
         let mut physical_ids = Vec::with_capacity(changes.len());
         for change in changes {
+            let from = change.old.map(|old| old.table);
             let Some(new) = change.new else {
-                physical_ids.push(Ok(change.old.map_or(self.table.id, |old| old.table)));
+                physical_ids.push(Ok(from.unwrap_or(self.table.id)));
                 continue;
             };
             let physical_id = match &self.partitioner {
                 None => Ok(self.table.id),
-                Some(partitioner) => match partitioner
-                    .locate(new.datums, options.zone)?
-                    .map(|at| partitioner.ids()[at])
-                {
+                Some(partitioner) => match partitioner.destination(new.datums, options.zone, from)? {
                     None => Err(partitioner.no_partition_error(new.datums)),
                     Some(id) if options.partitions.is_some_and(|named| !named.contains(&id)) => {
                         Err(Error::row_outside_partitions())

@@ -8,18 +8,18 @@ use super::job_control::until;
 use super::{fails, ok, rows};
 use crate::testing::Node;
 
-async fn all(ctx: &mut SessionContext, script: &str) {
+pub(super) async fn all(ctx: &mut SessionContext, script: &str) {
     for sql in script.split(';') {
         ok(ctx, sql).await;
     }
 }
 
-async fn submit(ctx: &mut SessionContext, sql: &str) -> String {
+pub(super) async fn submit(ctx: &mut SessionContext, sql: &str) -> String {
     ok(ctx, "SET ilmenite_ddl_async = ON").await;
     rows(ctx, sql).await.remove(0)
 }
 
-async fn outcome(ctx: &mut SessionContext, job: &str) -> String {
+pub(super) async fn outcome(ctx: &mut SessionContext, job: &str) -> String {
     rows(ctx, &format!("ADMIN WAIT FOR DDL JOBS {job}"))
         .await
         .remove(0)

@@ -37,7 +37,7 @@ pub fn partition_by(partition: &PartitionInfo) -> String {
             count => format!("\nPARTITIONS {count}"),
         }
     } else {
-        let definitions = partition.definitions.iter();
+        let definitions = partition.published().iter();
         let definitions: Vec<String> = definitions
             .map(|one| partition_definition(one, by_columns))
             .collect();
