@@ -80,6 +80,7 @@ pub struct Ddl {
     pub(crate) worker: Arc<Worker>,
     followed: Mutex<Option<Arc<dyn FollowedTables>>>,
     pub(crate) undo_checks: crate::undo::UndoCheckCache,
+    pub(crate) column_sizes: crate::view::retained_size::ColumnSizeCache,
 }
 
 impl Ddl {
@@ -116,6 +117,7 @@ impl Ddl {
             worker,
             followed: Mutex::default(),
             undo_checks: Mutex::default(),
+            column_sizes: Mutex::default(),
         })
     }
 

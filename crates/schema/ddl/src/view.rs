@@ -1,18 +1,18 @@
 //! Presents jobs for ADMIN SHOW DDL JOBS, `information_schema` and the status port.
 
 mod comments;
+pub(crate) mod retained_size;
 
 use futures::future::BoxFuture;
 use ilmenite_alter::{DdlError, JobId, Result};
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{Blocker, SchemaView};
-use ilmenite_codec::key::index_range;
-use ilmenite_store::{KeyRange, Timestamp};
+use ilmenite_store::Timestamp;
 use ilmenite_table::whole_tables;
 use ilmenite_task::{Bottleneck, RetryStatus, TaskStatus};
 
 use crate::ddl::Ddl;
-use crate::job::{BuildCost, Job, JobState, JobType, VerifiedIndex};
+use crate::job::{BuildCost, Job, JobState, JobType, UndoRecord, VerifiedIndex};
 use crate::progress::JobProgress;
 use comments::{comments, public_comments};
 
@@ -375,38 +375,28 @@ impl Ddl {
         let Some(left_ms) = left_ms.filter(|left_ms| *left_ms > 0 && job.state == JobState::Synced) else {
             return Ok((None, None));
         };
-        let discarded = match self.check_undo(job, now).await {
-            Ok(discarded) => discarded,
-            Err(DdlError::CannotUndo { reason, .. }) => {
-                return Ok((Some(format!("cannot be undone: {reason}")), None));
+        let left = time_left(left_ms);
+        let (mut text, action) = match self.check_undo(job, now).await {
+            Ok(discarded) if discarded.is_empty() => (format!("can be undone for {left}"), Some("undo")),
+            Ok(discarded) => {
+                let discarded = discarded.join(" and ");
+                let text = format!("can be undone for {left}, the undo discards {discarded}");
+                (text, Some("undo"))
             }
-            Err(error) => return Ok((Some(format!("cannot be undone: {error}")), None)),
+            Err(DdlError::CannotUndo { reason, .. }) => (format!("cannot be undone: {reason}"), None),
+            Err(error) => (format!("cannot be undone: {error}"), None),
         };
-        let mut text = format!("can be undone for {}", time_left(left_ms));
-        if !discarded.is_empty() {
-            text += &format!(", the undo discards {}", discarded.join(" and "));
-        }
         let view = self.worker.catalog.view();
-        let Some(table) = view.table_by_id(job.table_id) else {
-            return Ok((Some(text), Some("undo")));
-        };
-        for retained in table
-            .retained_indexes
-            .iter()
-            .filter(|retained| retained.job == job.id)
-        {
-            let mut bytes = 0;
-            for id in table.ids_of_index(&retained.index) {
-                let (start, end) = index_range(id, retained.index.id);
-                bytes += self.worker.bytes_in(vec![KeyRange::new(start, end)]).await?;
+        // A later job may have copied the table to another id.
+        let first_id = job.undo.as_ref().and_then(UndoRecord::altered_table);
+        if let Some(table) = view.table_by_lineage(first_id.unwrap_or(job.table_id)) {
+            let retained = self.describe_retained(table, job.id).await?;
+            if action.is_none() && !retained.is_empty() {
+                text += &format!(", the undo window ends in {left}");
             }
-            let name = &retained.index.name;
-            text += &format!(
-                ", index {name} is maintained until then and uses about {} KiB",
-                bytes.div_ceil(1024)
-            );
+            text.extend(retained.iter().flat_map(|part| [", ", part]));
         }
-        Ok((Some(text), Some("undo")))
+        Ok((Some(text), action))
     }
 
     /// Returns a comment that states how long the job's dropped tables can still be recovered, and their

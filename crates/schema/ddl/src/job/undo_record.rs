@@ -1,6 +1,7 @@
 //! The record in a job's row that `ADMIN UNDO DDL JOBS` uses to undo the job.
 
 use ilmenite_alter::{JobId, ReversibleChange};
+use ilmenite_catalog::TableId;
 use ilmenite_store::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +22,14 @@ impl UndoRecord {
             until_ms: now.millis() + seconds * 1000,
             changes,
             undone_by: None,
+        }
+    }
+
+    /// Returns the first id of the table, if the job is an ALTER TABLE of its columns, indexes or options.
+    pub(crate) fn altered_table(&self) -> Option<TableId> {
+        match &self.changes[..] {
+            [ReversibleChange::AlterTable(change)] => Some(change.table),
+            _ => None,
         }
     }
 }

@@ -466,3 +466,34 @@ async fn explain_previews_several_undos_and_what_they_break() {
     assert_eq!(undo_of(a, &added).await, "successful");
     fails(a, &format!("EXPLAIN ADMIN UNDO DDL JOBS {added}")).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn comments_show_the_size_of_retained_values() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    super::numbers(a).await;
+    let fill = "CREATE TABLE t (id INT PRIMARY KEY, c TEXT, j TEXT, k INT, KEY (k));
+         INSERT INTO t SELECT n, REPEAT('x', 1024), CONCAT('1', SPACE(511)), n FROM numbers WHERE n < 2000";
+    run(a, fill).await;
+    let dropped = change(a, "ALTER TABLE t DROP c").await;
+    let converted = change(a, "ALTER TABLE t MODIFY j JSON").await;
+    let unindexed = change(a, "ALTER TABLE t DROP KEY k").await;
+    // A conflict with a later change does not make the values free.
+    run(a, "ALTER TABLE t ADD c INT").await;
+    for (job, expected) in [
+        (
+            dropped,
+            "the values of column c are retained until then and use about 2000 KiB",
+        ),
+        (
+            converted,
+            "the old values of column j are retained until then and use about 1000 KiB",
+        ),
+        (unindexed, "index k is maintained until then and uses about "),
+    ] {
+        let sql = format!("SELECT COMMENTS FROM information_schema.ddl_jobs WHERE JOB_ID = {job}");
+        let comment = rows(a, &sql).await.remove(0);
+        assert!(comment.contains(expected), "{comment}");
+    }
+    node.stop().await;
+}

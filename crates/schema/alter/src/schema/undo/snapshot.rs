@@ -362,7 +362,7 @@ pub(super) fn without_derived(column: &ColumnInfo) -> ColumnInfo {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct TableChange {
     /// The table's first id.
-    pub(super) table: TableId,
+    pub table: TableId,
     pub(super) before: TableSnapshot,
     pub(super) after: TableSnapshot,
     /// The lineages of the columns that the job moved with FIRST or AFTER.
