@@ -132,6 +132,7 @@ fn one_action(c: &mut Cursor, actions: &mut Vec<AlterAction>, online: &mut Onlin
         }
         AlterAction::ConvertCharset(CharsetOptions { charset, collate })
     } else if c.word("FORCE") {
+        online.rebuilds = true;
         AlterAction::Nothing
     } else if c.words(&["WITH", "VALIDATION"]) {
         online.validates = true;

@@ -85,6 +85,10 @@ codes! {
         "This is only a note. Create the stored program again.";
     constraint_not_restored(name, reason) = 8294 b"HY000" User "The column was restored without constraint '{name}': {reason}",
         "Correct the rows inserted since the drop of the column, then add the constraint again.";
+    cannot_purge_job(id, reason) = 8295 b"HY000" User "Job [{id}] can't be purged: {reason}",
+        "Only a finished job whose undo window is open can be purged. See its COMMENTS in ADMIN SHOW DDL JOBS.";
+    values_retained(table, jobs) = 8296 b"HY000" User "Table '{table}' still holds the values that are retained for the undo of {jobs}",
+        "This is only a note. To erase the values, run ADMIN PURGE DDL JOBS, and then OPTIMIZE TABLE again.";
     gc_too_early(start, safe_point) = 9006 b"HY000" Permanent "GC life time is shorter than transaction duration, transaction starts at {start}, GC safe point is {safe_point}",
         "Retry the transaction, and keep it shorter than the GC life time.";
     write_conflict(start, conflict) = 9007 b"HY000" Transient "Write conflict, txnStartTS={start}, conflictCommitTS={conflict} [try again later]",

@@ -104,6 +104,8 @@ pub struct OnlineOptions {
     pub lock: Option<String>,
     /// Whether the statement has WITH VALIDATION.
     pub validates: bool,
+    /// Whether the statement has FORCE.
+    pub rebuilds: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -488,7 +490,7 @@ pub enum AlterAction {
     RenameTable(TableName),
     Options(TableOptions),
     ConvertCharset(CharsetOptions),
-    /// A clause that changes nothing: FORCE, or one that is ignored with a warning, such as DISABLE KEYS.
+    /// A clause that changes no definition: FORCE, or one that is ignored with a warning, such as DISABLE KEYS.
     Nothing,
     /// ORDER BY, with each column and whether it is descending.
     OrderBy(Vec<(String, bool)>),
