@@ -18,6 +18,9 @@ use crate::{
     PendingIngests, RangeLockRequest, RangeRead, Result, SpillSupport,
 };
 
+/// The space beyond [`Store::max_row_bytes`] that is reserved for the values which a row retains for an undo.
+pub const ROW_RESERVE_BYTES: usize = 512 << 10;
+
 /// An MVCC timestamp in TiDB's format: `(milliseconds since 1970 << 18) | logical counter`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -499,6 +502,12 @@ pub trait Store: Send + Sync + 'static {
     /// Returns whether the engine honours `LockKind::Shared`.
     fn has_shared_locks(&self) -> bool {
         false
+    }
+
+    /// Returns the maximum size of a row and its key that a transaction may write, if the engine has a limit that
+    /// rows can reach. The engine accepts [`ROW_RESERVE_BYTES`] more.
+    fn max_row_bytes(&self) -> Option<usize> {
+        None
     }
 
     /// Releases the locks on `keys`, but no range locks. With `None`, releases all locks and ends

@@ -10,8 +10,10 @@ pub(crate) const BEYOND_ALL: [u8; 256] = [0xff; 256];
 
 /// The maximum raw key size, chosen because TiKV rejects encoded keys over 8 KiB.
 pub(crate) const MAX_KEY_BYTES: usize = 7200;
+/// The maximum size of a row and its key, without the values that it retains for an undo.
+pub(crate) const MAX_ROW_BYTES: usize = 6 << 20;
 /// The maximum size of one mutation's key and value, chosen to stay below TiKV's limit for a Raft log entry.
-pub(crate) const MAX_ENTRY_BYTES: usize = 6 << 20;
+pub(crate) const MAX_ENTRY_BYTES: usize = MAX_ROW_BYTES + ilmenite_store::ROW_RESERVE_BYTES;
 
 pub(crate) fn encode(raw: &[u8]) -> Bytes {
     let mut out = Vec::new();

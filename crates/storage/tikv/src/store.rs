@@ -215,6 +215,10 @@ impl Store for TikvStore {
         self.engine.has_shared_locks
     }
 
+    fn max_row_bytes(&self) -> Option<usize> {
+        Some(crate::key::MAX_ROW_BYTES)
+    }
+
     async fn unlock(&self, start_ts: Timestamp, keys: Option<&[Bytes]>) -> Result<()> {
         self.engine.unlock(start_ts, keys).await
     }
