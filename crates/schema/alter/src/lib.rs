@@ -33,5 +33,5 @@ pub use statement::undo::UndoTarget;
 pub use statement::{
     AdoptTable, AdoptTables, AlterAction, ColumnPosition, CreateTable, CreateView, DdlStatement,
     ForeignKeySpec, IndexPart, IndexSpec, JobChange, JobOutcome, JobRequest, JobWarning, NewDatabase,
-    PartitionChange, SequenceOptions, TableName,
+    NewPartitioning, PartitionChange, SequenceOptions, TableName,
 };

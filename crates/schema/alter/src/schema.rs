@@ -16,6 +16,7 @@ mod expressions;
 mod foreign_key;
 mod fulltext;
 mod index;
+mod layout;
 mod partition;
 mod programs;
 mod publish;
@@ -43,15 +44,14 @@ pub use foreign_key::{
 use index::forbid_nulls;
 pub use index::recompute_key_flags;
 pub use index::{build_index, index_warnings};
+pub use layout::{altered_columns, apply_new_layout, copy_target, layout_target};
 pub use partition::{change_partitions, repartitioned_table};
 pub use programs::{add_trigger, altered_event};
 pub use publish::publish_alter;
 pub use rebuild::{RebuiltTable, rebuilt_table};
 pub use retained_columns::{abandon_retention, begin_retention, retain_columns};
 pub use retention::retain_dropped_indexes;
-pub use row_keys::{
-    begin_renumbering, change_row_keys, cluster_primary_key, clusters_key, first_number, reset_row_keys,
-};
+pub use row_keys::{begin_renumbering, change_row_keys, clusters_key, first_number, reset_row_keys};
 pub use sequence::define_sequence;
 pub use subjob::SubJob;
 pub use type_change::set_conversion_rules;

@@ -460,11 +460,40 @@ pub enum AlterAction {
         columns_until_ms: u64,
     },
     /// Makes the final primary key clustered, by copying the rows. It has no effect if the key stays clustered
-    /// anyway, or if the table is partitioned.
+    /// anyway, or if it is global.
     ClusterPrimaryKey,
+    /// PARTITION BY or REMOVE PARTITIONING, in a statement that has other clauses.
+    Repartition(NewPartitioning),
+    /// ORDER BY, with the old name of each column and whether it is descending.
+    OrderRows(Vec<(Name, bool)>),
+}
+
+/// The partitioning that a table has after an ALTER TABLE.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct NewPartitioning {
+    /// The partitioning, or `None` to remove it. The job assigns the partition ids.
+    pub partition: Option<Box<PartitionInfo>>,
+    /// The indexes that become global (`true`) or local. The others keep their scope.
+    pub indexes: Vec<(Name, bool)>,
 }
 
 impl AlterAction {
+    /// Returns whether the action can make its job end with a copy of all rows.
+    pub fn may_copy_rows(&self) -> bool {
+        matches!(
+            self,
+            AlterAction::ClusterPrimaryKey | AlterAction::Repartition(_) | AlterAction::OrderRows(_)
+        )
+    }
+
+    /// Makes an action that gives a column AUTO_INCREMENT leave the column's zeros and NULLs unnumbered.
+    pub fn withdraw_numbering(&mut self) {
+        if let AlterAction::ModifyColumn { column, .. } = self {
+            let rules = &mut column.generated.pending_rules;
+            (rules.numbers_nulls, rules.numbers_zeros) = (false, false);
+        }
+    }
+
     /// Returns the table's new name if this action renames the table.
     pub fn new_name(&self) -> Option<&TableName> {
         match self {

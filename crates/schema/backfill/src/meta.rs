@@ -178,6 +178,7 @@ impl BuildMeta {
     /// being replaced, unless there is a global index, which also needs the rows of the unchanged partitions.
     pub(crate) fn source_table_ids(&self) -> Vec<TableId> {
         let source = self.table.target_layout().map(|layout| layout.source);
+        let source = source.filter(|source| *source != self.table.id);
         if let Some(only) = source.or(self.table.row_numbering.and_then(|numbering| numbering.partition)) {
             return vec![only];
         }

@@ -6,15 +6,20 @@
 //! A job runs the task twice. During the first run, writers allocate no numbers, so a table whose rows do not
 //! fit the column fails the job without failing any write. Rows that are written during that run may end up
 //! without a number. Writers then start to allocate, and the second run numbers those rows.
+//!
+//! If the column existed before, the first run follows MySQL: a row gets the number after the greatest one among
+//! the preceding rows. A range therefore turns the greatest number `n` before it into `n + unnumbered`, or into
+//! the number that it reaches from 0 if that is greater.
 
 use std::sync::Arc;
 
 use futures::TryStreamExt;
 use ilmenite_alter::{DdlError, Result};
 use ilmenite_boxed_async::boxed_async;
+use ilmenite_codec::key::decode_record_handle;
 use ilmenite_codec::row::RowWriter;
 use ilmenite_store::KvBatch;
-use ilmenite_table::NumberColumn;
+use ilmenite_table::{NumberColumn, NumberReader};
 use ilmenite_task::{
     Cleanup, GatherInput, Plan, PlanInput, Progress, SubtaskContext, SubtaskReader, Task, TaskError, TaskKind,
 };
@@ -35,32 +40,47 @@ pub struct NumberKind(pub Arc<Backfill>);
 
 /// The output of a subtask, or the sum of the outputs of the counting step.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-pub struct NumberCounts {
+struct NumberCounts {
     /// The number of rows that had no number at the snapshot.
-    pub unnumbered: u64,
+    unnumbered: u64,
     /// The greatest number that a row had at the snapshot. The sum also counts the numbers below
-    /// `RowNumbering::first` as taken.
-    pub greatest: u64,
+    /// `RowNumbering::first` as taken. If the run fills gaps, this includes the numbers that it assigns.
+    greatest: u64,
 }
 
 impl NumberCounts {
     /// Adds up the outputs of the task's counting step.
-    pub async fn read(subtasks: &SubtaskReader, meta: &BuildMeta) -> Result<NumberCounts> {
-        let greatest = number_column(meta)?.numbering.first.saturating_sub(1);
-        let (mut sum, mut counted) = (
-            NumberCounts {
-                unnumbered: 0,
-                greatest,
-            },
-            subtasks.stream(COUNT_STEP),
-        );
+    async fn read(subtasks: &SubtaskReader, column: &NumberColumn) -> Result<NumberCounts> {
+        let mut sum = NumberCounts {
+            unnumbered: 0,
+            greatest: column.numbering.first.saturating_sub(1),
+        };
+        let mut counted = subtasks.stream(COUNT_STEP);
         while let Some(subtask) = counted.try_next().await? {
             let counts: NumberCounts = parse(&subtask.output.unwrap_or_default())?;
             sum.unnumbered += counts.unnumbered;
-            sum.greatest = sum.greatest.max(counts.greatest);
+            sum.greatest = match column.fills_gaps() {
+                true => counts.last_after(sum.greatest),
+                false => sum.greatest.max(counts.greatest),
+            };
         }
         Ok(sum)
     }
+
+    /// Returns the greatest number after a range whose gaps are filled, given the greatest one before it.
+    fn last_after(self, last: u64) -> u64 {
+        last.saturating_add(self.unnumbered).max(self.greatest)
+    }
+}
+
+/// Returns the greatest number that is in use after the first run of the task.
+pub async fn last_number(subtasks: &SubtaskReader, meta: &BuildMeta) -> Result<u64> {
+    let column = number_reader(meta)?.column;
+    let counts = NumberCounts::read(subtasks, &column).await?;
+    Ok(match column.fills_gaps() {
+        true => counts.greatest,
+        false => counts.greatest.saturating_add(counts.unnumbered),
+    })
 }
 
 /// The input of a subtask that assigns the `count` numbers after `last`.
@@ -78,8 +98,8 @@ struct NumberCheckpoint {
     counts: NumberCounts,
 }
 
-fn number_column(meta: &BuildMeta) -> Result<NumberColumn> {
-    NumberColumn::for_table(&meta.table)?
+fn number_reader(meta: &BuildMeta) -> Result<NumberReader> {
+    NumberReader::for_table(&meta.table)?
         .ok_or_else(|| DdlError::bug("the task's table has no column to number"))
 }
 
@@ -87,23 +107,31 @@ impl NumberPart {
     /// Adds the rows of `batch` to `counts`, and appends those that get a number to `numbered`.
     fn number_batch(
         &self,
-        column: &NumberColumn,
+        numbers: &mut NumberReader,
         batch: &KvBatch,
         counts: &mut NumberCounts,
         numbered: &mut KvBatch,
     ) -> Result<()> {
         let (mut writer, mut new_row) = (RowWriter::new(), Vec::new());
+        let fills_gaps = numbers.column.fills_gaps();
         // The snapshot contains the rows that an earlier attempt ingested. They get the same numbers again.
-        let is_assigned_here = |number: u64| number > self.last && number - self.last <= self.count;
+        let is_assigned_here =
+            |number: u64| !fills_gaps && number > self.last && number - self.last <= self.count;
         for (at, (key, row)) in batch.iter().enumerate() {
             ilmenite_base::background::yield_periodically(at);
-            if let Some(number) = column.read(row)?.filter(|number| !is_assigned_here(*number)) {
+            let number = numbers.read(row, decode_record_handle(key)?)?;
+            if let Some(number) = number.filter(|number| !is_assigned_here(*number)) {
                 counts.greatest = counts.greatest.max(number);
                 continue;
             }
             counts.unnumbered += 1;
+            let mut number = self.last + counts.unnumbered;
+            if fills_gaps {
+                number = counts.greatest.max(self.last).saturating_add(1);
+                counts.greatest = number;
+            }
             if counts.unnumbered <= self.count {
-                column.write(row, self.last + counts.unnumbered, &mut writer, &mut new_row)?;
+                numbers.column.write(row, number, &mut writer, &mut new_row)?;
                 numbered.push(key, &new_row);
             }
         }
@@ -114,19 +142,28 @@ impl NumberPart {
 impl NumberKind {
     /// Chooses the numbers that the task assigns, and returns the number that precedes them. If planning is
     /// repeated, an earlier reservation only leaves a gap.
-    async fn reserve(&self, subtasks: &SubtaskReader, meta: &BuildMeta) -> Result<u64> {
-        let (column, counts) = (number_column(meta)?, NumberCounts::read(subtasks, meta).await?);
-        if column.numbering.writers_allocate && counts.unnumbered > 0 {
-            return Ok(column.reserve(self.0.catalog(), counts.unnumbered).await?);
+    async fn reserve(&self, subtasks: &SubtaskReader, column: &NumberColumn) -> Result<u64> {
+        let (catalog, counts) = (self.0.catalog(), NumberCounts::read(subtasks, column).await?);
+        if counts.unnumbered == 0 {
+            return Ok(counts.greatest);
+        } else if column.numbering.writers_allocate {
+            if column.is_shadow {
+                column.skip_past(catalog, counts.greatest).await?;
+            }
+            return Ok(column.reserve(catalog, counts.unnumbered).await?);
+        } else if column.fills_gaps() {
+            column.check_fit(counts.greatest - 1, 1)?;
+            return Ok(column.numbering.first.saturating_sub(1));
         }
         column.check_fit(counts.greatest, counts.unnumbered)?;
         Ok(counts.greatest)
     }
 
     async fn plan_numbers(&self, input: &GatherInput<'_>, meta: &BuildMeta) -> Result<PlanPage, TaskError> {
+        let column = number_reader(meta)?.column;
         let (mut ordinal, mut last) = match parse_cursor(input)? {
             Some(cursor) => cursor,
-            None => (0, self.reserve(input.subtasks, meta).await?),
+            None => (0, self.reserve(input.subtasks, &column).await?),
         };
         let (end, mut subtasks) = (input.task.planned(COUNT_STEP), Vec::new());
         for counted in input
@@ -135,12 +172,18 @@ impl NumberKind {
             .await
             .map_err(DdlError::from)?
         {
-            let count = parse::<NumberCounts>(&counted.output.unwrap_or_default())?.unnumbered;
+            let counts: NumberCounts = parse(&counted.output.unwrap_or_default())?;
+            let count = counts.unnumbered;
             if count > 0 {
                 let rows = parse(&counted.meta)?;
                 subtasks.push(to_value(&NumberPart { rows, last, count })?);
             }
-            (ordinal, last) = (counted.ordinal + 1, last + count);
+            ordinal = counted.ordinal + 1;
+            last = if column.fills_gaps() {
+                counts.last_after(last)
+            } else {
+                last + count
+            };
         }
         let reason = format!("{} ranges have rows without a number", subtasks.len());
         PlanPage::new(subtasks, reason, (ordinal < end).then_some((ordinal, last)))
@@ -180,7 +223,7 @@ impl TaskKind for NumberKind {
             },
             _ => parse(&context.subtask.meta)?,
         };
-        let (column, ranges) = (number_column(&meta)?, part.rows.ranges());
+        let (mut numbers, ranges) = (number_reader(&meta)?, part.rows.ranges());
         let options = ilmenite_table::scan_options(self.0.settings(meta.job_id).await?.1);
         let mut state: NumberCheckpoint = restore(&context)?;
         state.progress.rows_expected = part.rows.rows;
@@ -206,7 +249,7 @@ impl TaskKind for NumberKind {
                     return Err(cancelled());
                 }
                 numbered.clear();
-                part.number_batch(&column, &batch, &mut state.counts, &mut numbered)?;
+                part.number_batch(&mut numbers, &batch, &mut state.counts, &mut numbered)?;
                 if let Some(ingest) = &mut ingest {
                     ingest.write(&numbered).await?;
                 }

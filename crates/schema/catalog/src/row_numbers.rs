@@ -11,6 +11,11 @@ impl Catalog {
     pub async fn alloc_row_numbers(&self, table: TableId, n: u64) -> Result<u64> {
         self.auto_id(table, Counter::RowNumber).alloc(n, 1, 1).await
     }
+
+    /// Ensures that the row numbers that are allocated from now on are greater than `used`.
+    pub async fn raise_row_numbers(&self, table: TableId, used: u64) -> Result<()> {
+        self.auto_id(table, Counter::RowNumber).rebase(used).await
+    }
 }
 
 impl Meta<'_> {

@@ -160,7 +160,7 @@ impl Simulation {
             build: None,
             locks: run.locks.clone(),
             is_postponed: run.is_postponed,
-            can_be_undone: job.undo.is_some(),
+            can_be_undone: job.undo.is_some() && !job.statement.only_sorts_rows(),
             missing_scope: estimator.missing_scope(job).await?,
             losses: data_losses(&estimator, view, job).await?,
             warnings: job.warnings.clone(),

@@ -17,7 +17,7 @@ use std::sync::atomic::Ordering;
 use ilmenite_catalog::{ColumnInfo, SchemaState, TableInfo};
 use ilmenite_error::code;
 use ilmenite_expr::{EvalContext, Expr, Op, SqlMode, StatementFacts, convert_for_column};
-use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
+use ilmenite_types::{Datum, FieldFlags, FieldType, Json, JsonKind, TypeCode};
 use jiff::tz::TimeZone;
 
 use crate::change::is_same_value;
@@ -156,6 +156,14 @@ impl CompiledGeneratedColumn {
             Datum::Time(time) if self.is_shadow && to.tp == TypeCode::Year => Datum::Int(time.to_number()),
             Datum::Duration(time) if self.is_shadow && to.tp == TypeCode::Year => {
                 Datum::Int(time.to_number())
+            }
+            // MySQL converts the text of the document, in which `true` is no year and `0` is the year 2000.
+            Datum::Json(json) if self.is_shadow && to.tp == TypeCode::Year => {
+                Datum::Json(match json.root().kind() {
+                    JsonKind::Bool(_) => Json::int(0),
+                    JsonKind::Int(0) | JsonKind::UInt(0) => Json::int(2000),
+                    _ => json,
+                })
             }
             other => other,
         };

@@ -1,17 +1,103 @@
-//! Finds a table's first and last row and its largest AUTO_INCREMENT value.
+//! Finds a table's first and last row, its largest AUTO_INCREMENT value, and the rows that lack such a value.
 //!
 //! No full scan is needed, because the largest value is at one end of any index that starts with the
 //! AUTO_INCREMENT column.
 
 use bytes::Bytes;
 use ilmenite_catalog::{ColumnInfo, SchemaState, TableId, TableInfo};
-use ilmenite_codec::key::{decode_record_handle, index_range, record_key, record_range};
-use ilmenite_codec::{Handle, HandleRef, RowDecoder};
+use ilmenite_codec::key::{
+    decode_record_handle, index_prefix, index_range, record_key, record_prefix, record_range,
+};
+use ilmenite_codec::{ColumnCodec, Handle, HandleRef, RowDecoder, prefix_next};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Timestamp};
 use ilmenite_types::{Datum, FieldFlags};
 
 use crate::encoding::{IndexCodec, handle_layout, row_column};
 use crate::error::Result;
+
+/// The number of rows that `has_unnumbered_row` reads if no key starts with the column.
+const MAX_SEARCHED_ROWS: usize = 10_000;
+
+/// Returns whether a row has NULL in the numeric `column` at `ts`, or 0 if `counts_zeros` is set. Returns `None`
+/// if the answer requires a long scan.
+pub async fn has_unnumbered_row(
+    store: &StoreRef,
+    (table, column): (&TableInfo, &ColumnInfo),
+    counts_zeros: bool,
+    ts: Timestamp,
+) -> Result<Option<bool>> {
+    let ty = &column.field_type;
+    let mut wanted = Vec::from_iter(counts_zeros.then(|| Datum::implicit_default(ty)));
+    wanted.extend((!ty.is_not_null()).then_some(Datum::Null));
+    let index = table.indexes.iter().find(|index| {
+        let first = index.columns.first().filter(|part| !part.descending);
+        index.state == SchemaState::Public
+            && index.has_each_row()
+            && first.is_some_and(|part| part.offset == column.offset)
+    });
+    let is_handle = table.handle_column().is_some_and(|key| key.id == column.id);
+    let ids = match index {
+        _ if wanted.is_empty() => Vec::new(),
+        _ if is_handle => table.physical_ids().collect(),
+        Some(index) => table.ids_of_index(index),
+        None => return search_rows(store, (table, column), &wanted, ts).await,
+    };
+    let codec = ColumnCodec::new(ty)?;
+    for id in ids {
+        for value in &wanted {
+            let mut start = match index.filter(|_| !is_handle) {
+                None => record_key(id, HandleRef::Int(0)),
+                Some(index) if table.is_clustered(index) => record_prefix(id).to_vec(),
+                Some(index) => index_prefix(id, index.id).to_vec(),
+            };
+            if !is_handle {
+                codec.encode_key(value, None, &mut start)?;
+            }
+            let end = prefix_next(&start);
+            if boundary_pair(store, KeyRange::new(start, end), ts, false)
+                .await?
+                .is_some()
+            {
+                return Ok(Some(true));
+            }
+        }
+    }
+    Ok(Some(false))
+}
+
+/// Returns whether a row has one of the `wanted` values, or `None` if the first `MAX_SEARCHED_ROWS` have none.
+async fn search_rows(
+    store: &StoreRef,
+    (table, column): (&TableInfo, &ColumnInfo),
+    wanted: &[Datum],
+    ts: Timestamp,
+) -> Result<Option<bool>> {
+    let decoder = RowDecoder::new(&[row_column(column)?], &handle_layout(table)?)?;
+    let (mut batch, mut values, mut searched) = (KvBatch::new(), Vec::new(), 0);
+    for id in table.physical_ids().collect::<Vec<_>>() {
+        let (start, end) = record_range(id);
+        let mut scan = store.scan(KeyRange::new(start, end), ts, crate::scan::stored())?;
+        while scan.next_batch(&mut batch).await? {
+            for (key, row) in batch.iter() {
+                values.clear();
+                decoder.decode(
+                    &Bytes::copy_from_slice(row),
+                    decode_record_handle(key)?,
+                    None,
+                    &mut values,
+                )?;
+                if wanted.contains(&values[0]) {
+                    return Ok(Some(true));
+                }
+            }
+            searched += batch.len();
+            if searched > MAX_SEARCHED_ROWS {
+                return Ok(None);
+            }
+        }
+    }
+    Ok(Some(false))
+}
 
 /// Returns the largest value of the table's AUTO_INCREMENT column at `ts`. Returns 0 if there is no such
 /// column or no positive value.

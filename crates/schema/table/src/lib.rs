@@ -74,6 +74,7 @@ mod relocation;
 mod repartition_copier;
 mod retained;
 mod row_numbers;
+mod row_order;
 mod scan;
 mod snapshot_correction;
 mod terms;
@@ -101,16 +102,18 @@ pub use generated_columns::{
 };
 pub use handle_maker::HandleMaker;
 pub use ilmenite_coprocessor::Checksum as TableChecksum;
-pub use key_bounds::{max_auto_id, row_handles};
+pub use key_bounds::{has_unnumbered_row, max_auto_id, row_handles};
 pub use limiter::ByteRateLimiter;
 pub use locked_keys::{has_lockable_backfill, rewrites_rows, write_locked_keys};
-pub use partition::{Partitioner, StoredRowPartitioner, check_partitions, is_allowed_in_column_list};
+pub use partition::{
+    Partitioner, StoredRowPartitioner, check_partitions, check_retyped_column, is_allowed_in_column_list,
+};
 pub use projection::Projection;
 pub use ranges::{SizedKeyRange, part_bytes, split_range, split_range_by_size, whole_tables};
 pub use referential_actions::{ChildAction, cascade_order, is_char, referenced_columns, without_padding};
 pub use repartition_copier::{RepartitionCopier, ranges_only_in};
 pub use retained::{DefaultFill, has_row_default, is_only_in_key, lacks_default};
-pub use row_numbers::NumberColumn;
+pub use row_numbers::{NumberColumn, NumberReader};
 pub use scan::{live as live_scan_options, options as scan_options, stored as stored_scan_options};
 pub use snapshot_correction::{correct_snapshot, is_record_key, take_snapshot};
 pub use terms::{append_cell, append_list, term_number};

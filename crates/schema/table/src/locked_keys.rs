@@ -90,33 +90,32 @@ async fn write_rows(
         let id = decode_table_id(key).filter(|id| table.physical_ids().any(|own| own == *id));
         id.is_some_and(|id| key.starts_with(&record_range(id).0))
     };
-    let mut locked = txn.unwritten_locks(matching(keys, is_row)).await?;
+    let locked = txn.unwritten_locks(matching(keys, is_row)).await?;
     if locked.is_empty() {
         return Ok(());
     }
     txn.keep_in_memory();
-    if let Some(numbers) = NumberColumn::for_table(table)?.filter(|column| column.numbering.writers_allocate)
-    {
-        for row in locked.iter_mut().filter_map(|(_, row)| row.as_mut()) {
-            if numbers.read(row)?.is_none() {
-                let (number, mut numbered) = (numbers.reserve(catalog, 1).await? + 1, Vec::new());
-                numbers.write(row, number, &mut RowWriter::new(), &mut numbered)?;
-                *row = numbered.into();
-            }
-        }
-    }
+    let numbers = NumberColumn::for_table(table)?.filter(|column| column.numbering.writers_allocate);
     let mut extender = RowExtender::for_new_columns(table)?;
     for (key, row) in locked {
         // Skip a locked key that has no row. The row was deleted or never existed, so there is no backfilled
         // version to protect.
         let Some(row) = row else { continue };
-        match extender.extended(&row, decode_record_handle(&key)?) {
-            Ok(row) => txn.put(key, row.into_owned(), Check::None)?,
+        let mut row = match extender.extended(&row, decode_record_handle(&key)?) {
+            Ok(row) => row.into_owned(),
             // The new columns cannot be computed for this row. The backfill job fails on it too, so there is
             // no backfilled version to protect.
-            Err(error) if error.class() == ErrorClass::User => {}
+            Err(error) if error.class() == ErrorClass::User => continue,
             Err(error) => return Err(error),
+        };
+        if let Some(numbers) = &numbers
+            && numbers.read(&row)?.is_none()
+        {
+            let (number, mut numbered) = (numbers.reserve(catalog, 1).await? + 1, Vec::new());
+            numbers.write(&row, number, &mut RowWriter::new(), &mut numbered)?;
+            row = numbered.into();
         }
+        txn.put(key, row, Check::None)?;
     }
     Ok(())
 }

@@ -18,7 +18,7 @@ use jiff::tz::TimeZone;
 
 use crate::error::{Error, Result};
 use crate::generated_columns::{ExprOwner, TableExpr};
-pub use rules::{check_partitions, is_allowed_in_column_list};
+pub use rules::{check_partitions, check_retyped_column, is_allowed_in_column_list};
 pub use stored_rows::StoredRowPartitioner;
 
 /// The key that sorts after all others. It represents a partition bound whose first value is MAXVALUE.

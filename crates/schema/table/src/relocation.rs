@@ -3,8 +3,8 @@
 //! The result depends only on the stored row, so writers, the backfill and the verification agree on it.
 
 use bytes::Bytes;
-use ilmenite_catalog::{TableId, TableInfo, TargetLayout};
-use ilmenite_codec::{Handle, HandleRef, RowDecoder};
+use ilmenite_catalog::{ColumnId, TableId, TableInfo, TargetLayout};
+use ilmenite_codec::{Handle, HandleLayout, HandleRef, RowDecoder};
 use ilmenite_types::{Datum, FieldFlags};
 
 use crate::convert::RowConverter;
@@ -12,14 +12,20 @@ use crate::encoding::{handle_layout, row_column};
 use crate::error::Result;
 use crate::handle_maker::HandleMaker;
 use crate::row_numbers::NumberColumn;
+use crate::row_order::SortedHandleMaker;
 
 pub(crate) struct RowRelocator {
-    pub source: TableId,
+    /// The only partition whose rows are copied, if not all are.
+    pub partition: Option<TableId>,
     method: RelocationMethod,
     converted: Vec<u8>,
 }
 
 enum RelocationMethod {
+    /// The row and its handle are unchanged.
+    Keep,
+    /// The row is unchanged, and gets a handle that determines its position among the sorted rows.
+    Sort(Box<SortedHandleMaker>),
     /// The row is unchanged, and its primary key becomes its handle.
     Cluster {
         /// The decoder of the key's columns, and their positions in the target table.
@@ -38,6 +44,15 @@ enum RelocationMethod {
     },
 }
 
+/// Returns the id and prefix length of each column of the clustered key. They determine the key's encoding,
+/// because a column gets a new id with a new encoding.
+fn key_parts(table: &TableInfo) -> Result<Vec<(ColumnId, Option<usize>)>> {
+    Ok(match handle_layout(table)? {
+        HandleLayout::Int { column, .. } => Vec::from_iter(column.map(|id| (id, None))),
+        HandleLayout::Common { columns } => columns.iter().map(|part| (part.id, part.prefix_len)).collect(),
+    })
+}
+
 impl RowRelocator {
     pub(crate) fn new(table: &TableInfo, layout: &TargetLayout) -> Result<RowRelocator> {
         let target = &layout.table;
@@ -47,6 +62,10 @@ impl RowRelocator {
                 row_ids: NumberColumn::for_table(table)?,
                 keeps_handle: !target.has_clustered_key() && table.row_numbering.is_none(),
             }
+        } else if !layout.order.is_empty() {
+            RelocationMethod::Sort(Box::new(SortedHandleMaker::new(table, &layout.order)?))
+        } else if !target.has_clustered_key() || key_parts(table)? == key_parts(target)? {
+            RelocationMethod::Keep
         } else {
             let key = || {
                 target
@@ -64,7 +83,7 @@ impl RowRelocator {
             }
         };
         Ok(RowRelocator {
-            source: layout.source,
+            partition: Some(layout.source).filter(|source| *source != table.id),
             method,
             converted: Vec::new(),
         })
@@ -75,10 +94,16 @@ impl RowRelocator {
     /// its commit then conflicts with the rewritten version.
     pub(crate) fn relocate<'a>(
         &'a mut self,
+        from: TableId,
         stored: &'a [u8],
         handle: HandleRef<'_>,
     ) -> Result<Option<(Handle, &'a [u8])>> {
         match &mut self.method {
+            RelocationMethod::Keep => Ok(Some((handle.to_owned(), stored))),
+            RelocationMethod::Sort(handles) => Ok(Some((
+                handles.handle(from, &Bytes::copy_from_slice(stored), handle)?,
+                stored,
+            ))),
             RelocationMethod::Cluster {
                 decoder,
                 positions,

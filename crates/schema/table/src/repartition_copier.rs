@@ -74,13 +74,14 @@ impl RepartitionCopier {
         let Some(new) = table.after_repartitioning() else {
             return Ok(None);
         };
+        let source_ids = table.ids_not_in(&new);
         if let Some(layout) = table.target_layout() {
             return Ok(Some(RepartitionCopier {
+                row_ids: RowIdRenumbering::for_table(table, &source_ids),
                 relocator: Some(Box::new(RowRelocator::new(table, layout)?)),
                 ..RepartitionCopier::for_bulk_load(&new)?
             }));
         }
-        let source_ids = table.ids_not_in(&new);
         let copied: BTreeSet<TableId> = source_ids.iter().copied().collect();
         let mut unchanged_partitions: Vec<TableId> =
             table.physical_ids().filter(|id| !copied.contains(id)).collect();
@@ -145,9 +146,9 @@ impl RepartitionCopier {
         let relocated;
         let (handle, row) = match &mut self.relocator {
             None => (handle, row),
-            Some(relocator) if relocator.source != from => return Ok(true),
+            Some(relocator) if relocator.partition.is_some_and(|only| only != from) => return Ok(true),
             Some(relocator) => {
-                relocated = relocator.relocate(row, handle)?;
+                relocated = relocator.relocate(from, row, handle)?;
                 let Some((handle, row)) = &relocated else {
                     return Ok(false);
                 };
@@ -201,14 +202,20 @@ impl RepartitionCopier {
 
     /// Returns the error for a row that fits no partition, or that maps to an unchanged partition and so was
     /// stored in the wrong one.
-    pub fn no_partition_error(&mut self, row: &[u8], handle: HandleRef<'_>) -> Error {
-        match &mut self.partitioner {
-            Some(partitioner) => match partitioner.locate(&Bytes::copy_from_slice(row), handle) {
-                Ok(Some(_)) => SqlError::row_in_wrong_partition().into(),
-                Ok(None) => partitioner.no_partition_error().into(),
-                Err(error) => error,
-            },
-            None => Error::Bug("cannot copy a row that lacks a value of its new key".into()),
+    pub fn no_partition_error(&mut self, from: TableId, row: &[u8], handle: HandleRef<'_>) -> Error {
+        let relocator = self.relocator.as_mut();
+        let relocated = match relocator.map(|relocator| relocator.relocate(from, row, handle)) {
+            None => Some((handle.to_owned(), row)),
+            Some(Ok(relocated)) => relocated,
+            Some(Err(error)) => return error,
+        };
+        let Some((partitioner, (handle, row))) = self.partitioner.as_mut().zip(relocated) else {
+            return Error::Bug("cannot copy a row that lacks a value of its new key".into());
+        };
+        match partitioner.locate(&Bytes::copy_from_slice(row), handle.as_ref()) {
+            Ok(Some(_)) => SqlError::row_in_wrong_partition().into(),
+            Ok(None) => partitioner.no_partition_error().into(),
+            Err(error) => error,
         }
     }
 }

@@ -3,12 +3,13 @@
 use bytes::Bytes;
 use ilmenite_catalog::{Catalog, RowNumbering, TableId, TableInfo};
 use ilmenite_codec::row::{Cell, RowWriter};
-use ilmenite_codec::{ColumnCodec, RowView};
+use ilmenite_codec::{ColumnCodec, HandleRef, RowView};
 use ilmenite_error::Error as SqlError;
 use ilmenite_types::{Datum, TypeCode};
 
 use crate::change::RowChange;
 use crate::error::{Error, Result};
+use crate::generated_columns::RowExtender;
 
 /// The column that a job fills with row numbers.
 pub struct NumberColumn {
@@ -22,6 +23,45 @@ pub struct NumberColumn {
     max_number: u64,
     /// Whether 0 is a number, as in a column that an undo restores. Only NULL is then replaced.
     keeps_zero: bool,
+    /// Whether the column replaces an existing one that becomes AUTO_INCREMENT. Statements then supply numbers
+    /// too, as values of that column.
+    pub is_shadow: bool,
+}
+
+/// A reader of the numbers that stored rows have before a scan numbers them.
+pub struct NumberReader {
+    pub column: NumberColumn,
+    /// The conversion that gives a row its value in a shadow column.
+    conversion: RowExtender,
+    converted: Vec<u8>,
+}
+
+impl NumberReader {
+    /// Returns `None` if the table's rows are not being numbered.
+    pub fn for_table(table: &TableInfo) -> Result<Option<NumberReader>> {
+        let Some(column) = NumberColumn::for_table(table)? else {
+            return Ok(None);
+        };
+        let conversion = RowExtender::for_validation(table, |other| other.id == column.numbering.column)?;
+        Ok(Some(NumberReader {
+            // The numbers of an earlier attempt must not count as values of the original column.
+            conversion: match column.fills_gaps() {
+                true => conversion.recomputing_shadows(),
+                false => conversion,
+            },
+            column,
+            converted: Vec::new(),
+        }))
+    }
+
+    /// Returns the number of a stored row, if it has one.
+    pub fn read(&mut self, row: &[u8], handle: HandleRef<'_>) -> Result<Option<u64>> {
+        match self.conversion.extend(row, handle, &mut self.converted) {
+            // The row must not get a number, because the job's rewrite has to report its value.
+            Err(Error::Expression(_)) => Ok(Some(0)),
+            converted => self.column.read(converted?),
+        }
+    }
 }
 
 /// Returns the number that a value stands for. A negative value counts as 0, because it is below all numbers.
@@ -49,7 +89,7 @@ impl NumberColumn {
             ))
         };
         let column = table.column_by_id(numbering.column).ok_or_else(missing)?;
-        let ty = &column.field_type;
+        let (ty, rules) = (&column.field_type, column.generated.pending_rules);
         let (to_datum, max_number): (fn(u64) -> Datum, u64) = match ty.tp {
             TypeCode::Float => (|number| Datum::Float(number as f32), 1 << f32::MANTISSA_DIGITS),
             TypeCode::Double => (|number| Datum::Double(number as f64), 1 << f64::MANTISSA_DIGITS),
@@ -64,12 +104,25 @@ impl NumberColumn {
             codec: ColumnCodec::new(ty)?,
             to_datum,
             max_number,
-            keeps_zero: table.restored_from(column.id).is_some(),
+            keeps_zero: table.restored_from(column.id).is_some()
+                || (rules.numbers_nulls && !rules.numbers_zeros),
+            is_shadow: rules.numbers_nulls,
         }))
     }
 
+    /// Returns whether a scan gives a row the number after the greatest one among the preceding rows, as MySQL
+    /// does for an existing column. Otherwise the new numbers follow those of all rows.
+    pub fn fills_gaps(&self) -> bool {
+        self.is_shadow && !self.numbering.writers_allocate
+    }
+
+    /// Returns whether a job replaces `value` with a number.
+    pub(crate) fn replaces(&self, value: &Datum) -> bool {
+        to_row_number(value, self.keeps_zero).is_none()
+    }
+
     /// Returns the number of a stored row, if it has one.
-    pub fn read(&self, row: &[u8]) -> Result<Option<u64>> {
+    pub(crate) fn read(&self, row: &[u8]) -> Result<Option<u64>> {
         Ok(match RowView::new(row)?.find(self.numbering.column)? {
             Cell::Value(cell) => to_row_number(
                 &self.codec.decode_cell(cell, &Bytes::new(), None)?,
@@ -128,16 +181,32 @@ impl NumberColumn {
         self.check_fit(last, count).map(|()| last)
     }
 
+    /// Ensures that the numbers that are reserved from now on are greater than `used`.
+    pub async fn skip_past(&self, catalog: &Catalog, used: u64) -> Result<()> {
+        Ok(catalog
+            .raise_row_numbers(self.table, used)
+            .await
+            .map_err(SqlError::from)?)
+    }
+
     /// Returns, for each change whose new row lacks a number, the row's values with a new number.
     pub(crate) async fn number_changes(
         &self,
         catalog: Option<&Catalog>,
         changes: &[RowChange<'_>],
     ) -> Result<Vec<Option<Vec<Datum>>>> {
+        let values = changes
+            .iter()
+            .filter_map(|change| change.new?.datums.get(self.offset));
+        let greatest = values
+            .filter_map(|value| to_row_number(value, self.keeps_zero))
+            .max();
+        if let Some((catalog, used)) = catalog.zip(greatest).filter(|_| self.is_shadow) {
+            self.skip_past(catalog, used).await?;
+        }
         let unnumbered = |change: &RowChange<'_>| {
             let datums = change.new?.datums;
-            to_row_number(datums.get(self.offset)?, self.keeps_zero)
-                .is_none()
+            (self.numbering.writers_allocate && self.replaces(datums.get(self.offset)?))
                 .then(|| datums.to_vec())
         };
         let mut rows: Vec<_> = changes.iter().map(unnumbered).collect();

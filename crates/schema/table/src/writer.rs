@@ -117,7 +117,9 @@ impl TableWriter {
             });
         }
         let double_write_inserts = table.repartition_target.as_ref().map(|new| new.state.writes());
-        let next = table.after_repartitioning();
+        let next = table
+            .after_repartitioning()
+            .filter(|_| table.target_layout().is_none());
         let may_have_backfill = double_write_inserts.is_some()
             || crate::rewrites_rows(&table)
             || table
@@ -135,7 +137,7 @@ impl TableWriter {
                 None => None,
             },
             number_column: NumberColumn::for_table(&table)?
-                .filter(|column| column.numbering.writers_allocate),
+                .filter(|column| column.numbering.writers_allocate || column.is_shadow),
             foreign_keys: ForeignKeyLink::all(&table)?,
             type_change_validator: TypeChangeValidator::for_table(&table)?,
             derived: RowExpressions::new(

@@ -81,6 +81,8 @@ pub(crate) struct TranslateContext<'a> {
     pub engine_substitution: bool,
     /// Whether `sql_mode` is strict.
     pub is_strict: bool,
+    /// Whether 0 requests an AUTO_INCREMENT value. True unless `sql_mode` has `NO_AUTO_VALUE_ON_ZERO`.
+    pub numbers_zeros: bool,
 }
 
 impl TranslateContext<'_> {

@@ -26,7 +26,6 @@ mod input;
 pub(crate) mod insert;
 pub(crate) mod insert_source;
 pub(crate) mod not_null;
-mod reorder;
 pub(crate) mod summary;
 pub(crate) mod target;
 pub(crate) mod update;

@@ -119,8 +119,6 @@ pub struct UpdatePlan {
 
 #[derive(Debug)]
 pub struct DeletePlan {
-    /// Whether each row is inserted again under a new row ID, for ALTER TABLE … ORDER BY.
-    pub reinserts: bool,
     /// See [`UpdatePlan::leading_target`].
     pub leading_target: Option<usize>,
     pub rows: Node,

@@ -31,7 +31,6 @@ impl SafetyLimits {
                 Ok(())
             }
             PlannedStatementKind::Update(plan) => self.check_update(&plan.rows),
-            PlannedStatementKind::Delete(plan) if plan.reinserts => Ok(()),
             PlannedStatementKind::Delete(plan) => self.check_update(&plan.rows),
             PlannedStatementKind::Query { .. } | PlannedStatementKind::Insert(_) => Ok(()),
         }

@@ -6,7 +6,6 @@
 //! - `eval_context` builds the context for evaluating expressions.
 //! - `plan` invokes the planner, and `prepared` caches plans.
 //! - `run` executes a plan and retries it on write conflicts.
-//! - `reorder` sorts a table's rows for ALTER TABLE … ORDER BY.
 //! - `with_programs` does the same for a plan that fires triggers or calls stored functions.
 //! - `evaluate` evaluates standalone expressions, and `expression_plan` those of stored programs.
 //!   `implicit_locks` decides which rows their subqueries lock.
@@ -25,7 +24,6 @@ mod lock_wait;
 mod plan;
 mod prepared;
 mod read_only;
-mod reorder;
 mod result_columns;
 mod run;
 mod select_into;
@@ -52,7 +50,6 @@ pub use expression_plan::{ExpressionPlan, with_eval_context};
 pub use plan::{access, is_dml, plan};
 pub use prepared::{PreparedPlan, describe, describe_for_view, run_prepared};
 pub use read_only::{check_read_only, check_targets_writable};
-pub use reorder::reorder_rows;
 pub use result_columns::column_definitions;
 pub use run::{run_planned, until_stopped};
 pub use stored_result::{StoredResult, run_query_into};

@@ -95,8 +95,11 @@ pub(super) fn alter_table(
             false => 0,
         },
     };
-    let was_partitioned = replica.definition.partition.is_some();
-    if was_partitioned && target.partition.is_none() {
+    // The other clauses may be invalid under the old partitioning, and the new one may depend on them.
+    let [old_partitioning, new_partitioning] =
+        [&replica.definition, &target].map(|table| table.partition.as_ref().map(partition_by));
+    let repartitions = old_partitioning != new_partitioning;
+    if repartitions && old_partitioning.is_some() {
         replica.run("REMOVE PARTITIONING");
     }
     let has_references = !new.table.foreign_keys.referred_by.is_empty();
@@ -114,8 +117,8 @@ pub(super) fn alter_table(
     let counter = sets_counter.then(|| format!("AUTO_INCREMENT={}", new.table.auto_inc_id as u64));
     replica.change_to(with_fixed_defaults(&replica.definition, &target), counter);
     replica.change_to(target.clone(), None);
-    if let Some(partition) = target.partition.as_ref().filter(|_| !was_partitioned) {
-        replica.run(&partition_by(partition));
+    if let Some(partitioning) = new_partitioning.filter(|_| repartitions) {
+        replica.run(&partitioning);
     }
     if reloads {
         log.insert_all(new, change.commit_ts);
@@ -155,13 +158,18 @@ pub(super) fn offset_at(zone: &TimeZone, instant: Timestamp) -> String {
 /// Returns whether the statement could give existing rows other values on MySQL. `zone` is the job's zone.
 pub(crate) fn converts_differently(old: &TableInfo, new: &TableInfo, zone: &str) -> bool {
     let is_new = |column: &ColumnInfo| old.public_columns().all(|was| was.lineage() != column.lineage());
+    let is_auto_increment = |column: &ColumnInfo| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT);
     let numbers_rows = new
         .public_columns()
-        .any(|column| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT) && is_new(column));
+        .any(|column| is_auto_increment(column) && is_new(column));
     let converts = continued(old, new).any(|(was, column)| {
         // A replica does not have the exact old values that an undo restores.
         let is_restored = was.id != column.id && new.restored_from(column.id).is_some();
-        is_restored || (!column.is_generated() && has_own_conversion(&was.field_type, &column.field_type))
+        // A column that becomes AUTO_INCREMENT is rewritten if its zeros and NULLs may need numbers.
+        let is_numbered = was.id != column.id && is_auto_increment(column) && !is_auto_increment(was);
+        is_restored
+            || is_numbered
+            || (!column.is_generated() && has_own_conversion(&was.field_type, &column.field_type))
     });
     // MySQL computes generated columns in the statement's time zone, and Ilmenite in UTC.
     let has_stored = new.public_columns().any(|column| column.generated.stored);
@@ -204,7 +212,7 @@ fn has_own_conversion(old: &FieldType, new: &FieldType) -> bool {
         (TypeCode::Duration, TypeCode::Date | TypeCode::DateTime | TypeCode::Timestamp) => true,
         // It prints and parses floating-point numbers with other digits.
         (TypeCode::Float | TypeCode::Double, _) => new.is_string(),
-        // It rejects most values whose text is not a JSON document, and converts `true` to the year 0000.
+        // It rejects most values whose text is not a JSON document, and warns about `true` as a year.
         (TypeCode::Json, new) => new == TypeCode::Year,
         (_, TypeCode::Json) => true,
         (_, TypeCode::Bit) => old.is_string(),

@@ -27,12 +27,14 @@ use super::expressions::{
     complete_action, drop_unused_hidden_columns, drops_reader_of_renamed, end_checks, end_renames,
 };
 use super::foreign_key::{add_foreign_key, implicit_index_changes, last_generated_name_number};
-use super::partition::check_action;
+use super::layout::{begin_partitioning, plan_partitions};
 use super::publish::publish_alter;
 use super::resolve::{ActionRejection, ResolvedIds, resolve};
 use super::retained_columns::{abandon_retention, begin_restoring};
 use super::retention::discard_retained;
-use super::row_keys::{begin_numbering, change_row_keys, cluster_by};
+use super::row_keys::{
+    begin_numbering, change_row_keys, cluster_by, mark_numbered_column, number_shadow_column,
+};
 use super::subjob::SubJob;
 use super::type_change::{begin_type_changes, end_type_changes};
 use super::uncluster::{
@@ -71,6 +73,7 @@ pub fn begin_alter(
     }
     check_defaults(table, &preview)?;
     begin_fills(table, &preview, &mut subjobs, zone)?;
+    mark_numbered_column(table, &subjobs);
     if preview.has_clustered_key() && changes_clustered_key(table, &preview)? {
         table.max_idx_id += 1;
         make_key_nonclustered(&mut preview, table.max_idx_id);
@@ -80,16 +83,13 @@ pub fn begin_alter(
     }
     check_auto_increment(&preview)?;
     let numbered = begin_numbering(table, &mut preview, &mut subjobs)?;
-    if table.partition.is_some() && leaves_clustered_key(table, &preview) {
-        return Err(DdlError::unsupported(
-            "change to the clustered primary key of a partitioned table",
-        ));
-    }
     let shadow_subjobs = begin_type_changes(table, &preview, &subjobs, job, zone)?;
     begin_checks(table, &subjobs);
     begin_renames(table, &preview);
     check_names_read(table, &preview)?;
     subjobs.extend(shadow_subjobs);
+    plan_partitions(table, &mut preview, &mut subjobs)?;
+    number_shadow_column(table, &preview, &mut subjobs);
     if let Some(id) = numbered {
         cluster_by(&mut preview, id);
         recompute_key_flags(&mut preview);
@@ -109,6 +109,7 @@ pub(super) fn apply_all(
     let actions = &in_mysql_order(table, actions);
     discard_retained(table, actions);
     let mut preview = table.clone();
+    begin_partitioning(&mut preview, actions)?;
     let mut subjobs = Vec::with_capacity(actions.len());
     for (at, action) in actions.iter().enumerate() {
         let later = &actions[at + 1..];
@@ -134,7 +135,6 @@ fn apply(
         table.max_idx_id += 1;
         make_key_nonclustered(preview, table.max_idx_id);
     }
-    check_action(preview, action)?;
     let subjob = match resolve(preview, action) {
         Ok(ids) => {
             let mut subjob = SubJob::new(action.clone(), ids, None);

@@ -1,19 +1,13 @@
-//! Computes the table definitions that result from partitioning changes, and restricts changes to
-//! partitioning columns.
-
-use std::collections::BTreeSet;
+//! Computes the table definitions that result from partitioning changes.
 
 use ilmenite_catalog::{
     ColumnInfo, Name, PartitionDefinition, PartitionInfo, PartitionKind, TableId, TableInfo,
 };
 use ilmenite_error::Error;
-use ilmenite_table::Partitioner;
-use ilmenite_types::FieldType;
 
-use super::column_diff::evaluates_alike;
 use super::index::{GLOBAL_AND_CLUSTERED, global_index_info};
 use crate::error::{DdlError, Result};
-use crate::statement::{AlterAction, PartitionChange};
+use crate::statement::PartitionChange;
 
 /// Resolves an empty column list in `PARTITION BY KEY ()` to the primary key's columns, or else to those of
 /// the first unique index whose columns are all NOT NULL.
@@ -39,67 +33,6 @@ pub(super) fn name_key_columns(table: &mut TableInfo) -> Result<()> {
         partition.is_empty_columns = true;
     }
     Ok(())
-}
-
-/// Rejects an action that would drop or rename a partitioning column, or change its type so that rows could
-/// move to other partitions.
-pub(super) fn check_action(table: &TableInfo, action: &AlterAction) -> Result<()> {
-    let Some(partitioner) = Partitioner::for_table(table)? else {
-        return Ok(());
-    };
-    let is_partitioning_column = |name: &Name| {
-        let mut columns = partitioner.columns().iter().map(|at| &table.columns[*at]);
-        columns.any(|column| column.name.lower == name.lower)
-    };
-    let dependency_error = |name: &Name| Err(Error::column_of_partitions(name).into());
-    let type_change_error = |name: &Name| {
-        Err(DdlError::unsupported(format!(
-            "type change of column '{name}', by which the table is partitioned"
-        )))
-    };
-    match action {
-        AlterAction::DropColumn { name, .. } | AlterAction::RenameColumn { from: name, .. }
-            if is_partitioning_column(name) =>
-        {
-            dependency_error(name)
-        }
-        AlterAction::ModifyColumn { name, column, .. } if is_partitioning_column(name) => {
-            let keeps_partition = table
-                .column(&name.original)
-                .is_some_and(|old| evaluates_alike(&old.field_type, &column.field_type));
-            match (name.lower == column.name.lower, keeps_partition) {
-                (false, _) => dependency_error(name),
-                (true, true) => Ok(()),
-                (true, false) => type_change_error(name),
-            }
-        }
-        AlterAction::Charset {
-            columns: true,
-            collate,
-            ..
-        } => {
-            let mut columns = partitioner.columns().iter().map(|at| &table.columns[*at]);
-            let other =
-                |ty: &FieldType| ty.is_string() && !ty.is_binary_string() && ty.collation.name() != collate;
-            let changes = columns.find(|column| other(&column.field_type));
-            changes.map_or(Ok(()), |column| type_change_error(&column.name))
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Rejects a change if a partitioning column is in `differing`, the set of columns whose values may evaluate
-/// differently afterwards.
-pub(super) fn check_partitioning_unaffected(table: &TableInfo, differing: &BTreeSet<String>) -> Result<()> {
-    let partitioner = Partitioner::for_table(table)?;
-    let offsets = partitioner.iter().flat_map(|rules| rules.columns());
-    let mut names = offsets.map(|at| &table.columns[*at].name);
-    match names.find(|name| differing.contains(&name.lower)) {
-        Some(name) => Err(DdlError::unsupported(format!(
-            "change to the values of column '{name}', by which the table is partitioned"
-        ))),
-        None => Ok(()),
-    }
 }
 
 /// Applies a partition change that copies no rows (ADD, DROP or TRUNCATE). New partitions get id 0. Returns

@@ -143,6 +143,8 @@ fn publish_one(table: &mut TableInfo, subjob: &SubJob) -> Result<()> {
         | AlterAction::ForgetKept { .. }
         | AlterAction::RebuildIndex { .. }
         | AlterAction::ClusterPrimaryKey
+        | AlterAction::Repartition(_)
+        | AlterAction::OrderRows(_)
         | AlterAction::RenameTable(_) => {}
     }
     Ok(())

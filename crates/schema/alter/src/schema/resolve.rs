@@ -148,6 +148,8 @@ pub(super) fn resolve(table: &TableInfo, action: &AlterAction) -> Result<Resolve
         | AlterAction::AutoIdCache(_)
         | AlterAction::ForgetKept { .. }
         | AlterAction::ClusterPrimaryKey
+        | AlterAction::Repartition(_)
+        | AlterAction::OrderRows(_)
         | AlterAction::Charset { .. } => Ok(ResolvedIds::default()),
     }
 }

@@ -6,6 +6,7 @@ use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
 use super::column::implicit_default;
 use super::column_diff::keeps_values;
+use super::row_keys::requested_numbering;
 use super::subjob::SubJob;
 use crate::ids::JobId;
 use crate::statement::AlterAction;
@@ -37,6 +38,7 @@ pub fn begin_retention(
     subjobs: &[SubJob],
     job: JobId,
 ) {
+    let numbered = requested_numbering(subjobs).map(|(id, _)| id);
     // The values of a generated column need not be retained, because an undo computes them again.
     for old in before.public_columns().filter(|column| !column.is_generated()) {
         let is_shadow = |subjob: &SubJob| subjob.shadow_of == Some(old.id) && subjob.added_column().is_some();
@@ -48,7 +50,10 @@ pub fn begin_retention(
         let is_lossy = |new: &ColumnInfo| {
             // An undo that restores values within one type replaces the present values.
             let replaces = restores && is_reversible(&new.field_type, &old.field_type);
-            new.is_generated() || replaces || !is_reversible(&old.field_type, &new.field_type)
+            new.is_generated()
+                || replaces
+                || numbered == Some(old.id)
+                || !is_reversible(&old.field_type, &new.field_type)
         };
         let new = after.column_by_id(old.id);
         let is_converted = subjobs.iter().any(is_shadow) && new.is_some_and(is_lossy);

@@ -27,6 +27,8 @@ pub(super) fn preserves_retained_indexes(action: &AlterAction) -> bool {
         AlterAction::AddColumn { column, .. } => !column.field_type.flags.has(FieldFlags::AUTO_INCREMENT),
         AlterAction::DropPrimaryKey
         | AlterAction::ClusterPrimaryKey
+        | AlterAction::Repartition(_)
+        | AlterAction::OrderRows(_)
         | AlterAction::DropColumn { .. }
         | AlterAction::ModifyColumn { .. }
         | AlterAction::RenameColumn { .. }

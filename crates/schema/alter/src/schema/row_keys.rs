@@ -1,10 +1,15 @@
-//! Implements ADD COLUMN … AUTO_INCREMENT, and makes a primary key clustered.
+//! Numbers the rows for an AUTO_INCREMENT column, and makes a primary key clustered.
 //!
 //! A table without a clustered key stores its rows under generated row ids. If the new column is the primary
 //! key, these ids can become its values without rewriting any row. In all other cases the job stores a number
 //! in each row, builds the column's indexes as usual, and copies the rows if the key is to be clustered.
+//!
+//! An existing column that becomes AUTO_INCREMENT is rewritten, and the numbers replace the zeros and NULLs in its
+//! shadow column.
 
-use ilmenite_catalog::{ColumnId, ColumnInfo, IndexInfo, RowNumbering, SchemaState, TableInfo};
+use ilmenite_catalog::{
+    ColumnId, ColumnInfo, IndexInfo, PendingColumnRules, RowNumbering, SchemaState, TableInfo,
+};
 use ilmenite_types::FieldFlags;
 
 use super::column::set_origin_default_if_required;
@@ -12,7 +17,7 @@ use super::create_table::choose_row_handle;
 use super::resolve::ResolvedIds;
 use super::subjob::SubJob;
 use super::uncluster::{make_key_nonclustered, uncluster};
-use super::{index_spec, remove_column};
+use super::{index_spec, leaves_clustered_key, remove_column};
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
 use crate::statement::AlterAction;
@@ -32,8 +37,10 @@ pub(super) fn begin_numbering(
     let contains_column = |index: &&IndexInfo| index.columns.iter().any(|part| part.offset == column.offset);
     let keys: Vec<&IndexInfo> = after.indexes.iter().filter(contains_column).collect();
     // An undo that restores the column keeps the old values, and decides itself whether to cluster the key.
-    let may_cluster =
-        column.field_type.is_integer() && table.partition.is_none() && table.kept_column(id).is_none();
+    let may_cluster = column.field_type.is_integer()
+        && table.partition.is_none()
+        && after.partition.is_none()
+        && table.kept_column(id).is_none();
     let is_row_key = |key: &&IndexInfo| may_cluster && key.primary && key.columns.len() == 1;
     let key = match &keys[..] {
         [key] if is_row_key(key) => key.id,
@@ -51,7 +58,57 @@ pub(super) fn begin_numbering(
     Ok(Some(id))
 }
 
-fn clustering_subjob() -> SubJob {
+/// Returns the id of the existing column whose zeros or NULLs the statement asks to number, and its rules.
+pub(super) fn requested_numbering(subjobs: &[SubJob]) -> Option<(ColumnId, PendingColumnRules)> {
+    subjobs.iter().find_map(|subjob| match &subjob.action {
+        AlterAction::ModifyColumn { column, .. } if column.generated.pending_rules.numbers_nulls => {
+            Some((subjob.column_id?, column.generated.pending_rules))
+        }
+        _ => None,
+    })
+}
+
+/// Marks the existing column that the job numbers, if there is one, so that it gets a shadow column.
+pub(super) fn mark_numbered_column(table: &mut TableInfo, subjobs: &[SubJob]) {
+    if let Some((id, _)) = requested_numbering(subjobs) {
+        table.row_numbering = Some(row_numbering(id, subjobs));
+    }
+}
+
+/// Directs the numbers for the column that `mark_numbered_column` has marked to its shadow column.
+pub(super) fn number_shadow_column(table: &mut TableInfo, after: &TableInfo, subjobs: &mut Vec<SubJob>) {
+    let Some((id, rules)) = requested_numbering(subjobs) else {
+        return;
+    };
+    let shadows = subjobs.iter().filter(|subjob| subjob.shadow_of == Some(id));
+    let shadows = Vec::from_iter(shadows.filter_map(SubJob::added_column));
+    for shadow in table
+        .columns
+        .iter_mut()
+        .filter(|column| shadows.contains(&column.id))
+    {
+        // NULL is the converted value of a row that has no number yet.
+        shadow.field_type.flags.set(FieldFlags::NOT_NULL, false);
+        let own = &mut shadow.generated.pending_rules;
+        (own.numbers_nulls, own.numbers_zeros) = (true, rules.numbers_zeros);
+        table.row_numbering = Some(row_numbering(shadow.id, subjobs));
+    }
+    let replaces_key = |subjob: &SubJob| matches!(subjob.action, AlterAction::DropPrimaryKey);
+    if leaves_clustered_key(table, after) && !subjobs.iter().any(replaces_key) {
+        subjobs.push(clustering_subjob());
+    }
+}
+
+fn row_numbering(column: ColumnId, subjobs: &[SubJob]) -> RowNumbering {
+    RowNumbering {
+        column,
+        first: first_number(subjobs),
+        partition: None,
+        writers_allocate: false,
+    }
+}
+
+pub(super) fn clustering_subjob() -> SubJob {
     SubJob::new(AlterAction::ClusterPrimaryKey, ResolvedIds::default(), None)
 }
 
@@ -76,12 +133,7 @@ fn store_numbers(table: &mut TableInfo, subjobs: &mut [SubJob], id: ColumnId) {
     for subjob in subjobs.iter_mut() {
         subjob.fills_numbers = subjob.added_column() == Some(id);
     }
-    table.row_numbering = Some(RowNumbering {
-        column: id,
-        first: first_number(subjobs),
-        partition: None,
-        writers_allocate: false,
-    });
+    table.row_numbering = Some(row_numbering(id, subjobs));
 }
 
 /// Changes a job whose AUTO_INCREMENT primary key was to use the row ids, so that it numbers and copies the
@@ -121,8 +173,8 @@ pub fn begin_renumbering(table: &mut TableInfo, subjobs: &mut Vec<SubJob>, job: 
 
 /// Turns the primary key of a finished definition into a clustered key, for a copy of the rows. Returns
 /// `false`, and changes nothing, if the key is clustered already or cannot be.
-pub fn cluster_primary_key(table: &mut TableInfo) -> Result<bool> {
-    if table.has_clustered_key() || table.partition.is_some() {
+pub(super) fn cluster_primary_key(table: &mut TableInfo) -> Result<bool> {
+    if table.has_clustered_key() || table.primary_index().is_some_and(IndexInfo::is_global) {
         return Ok(false);
     }
     choose_row_handle(table, None)?;

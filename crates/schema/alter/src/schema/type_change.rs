@@ -49,7 +49,6 @@ pub(super) fn begin_type_changes(
         .try_for_each(|index| check_parts(after, index))?;
     super::spatial::check_indexed_srids(before, after)?;
     let TableColumnDiff { changes, differing } = compare(before, after)?;
-    super::partition::check_partitioning_unaffected(before, &differing)?;
     let mut shadows = Vec::new();
     let mut shadow_offsets = BTreeMap::new();
     for change in changes {

@@ -47,7 +47,7 @@ pub fn plan_undo(
     changes: &[ReversibleChange],
 ) -> Result<UndoPlan> {
     match changes {
-        [ReversibleChange::AlterTable(change)] => plan_alter(view, target, change),
+        [ReversibleChange::AlterTable(change), layout @ ..] => plan_alter(view, target, change, layout),
         [ReversibleChange::Partitioning(change)] => change.plan(view, target.job),
         [ReversibleChange::Exchange(exchange)] => exchange.plan(view, target.job),
         [ReversibleChange::Object { before, after }] => objects::plan(view, target.job, before, after),
@@ -62,12 +62,18 @@ pub fn plan_undo(
                 view,
                 target,
                 &released::convert(view, target.job, table, changes)?,
+                &[],
             )
         }
     }
 }
 
-fn plan_alter(view: &SchemaView, target: &UndoTarget, change: &TableChange) -> Result<UndoPlan> {
+fn plan_alter(
+    view: &SchemaView,
+    target: &UndoTarget,
+    change: &TableChange,
+    layout: &[ReversibleChange],
+) -> Result<UndoPlan> {
     let (name, table) = find_table(view, target.job, change.table)?;
     let mut rename = None;
     if let Some((from, to)) = change
@@ -78,5 +84,5 @@ fn plan_alter(view: &SchemaView, target: &UndoTarget, change: &TableChange) -> R
         renames::check_name(target.job, &name, to)?;
         rename = Some(AlterAction::RenameTable(from.clone()));
     }
-    merge::plan(view, target, (name, table), change, rename)
+    merge::plan(view, target, (name, table), (change, layout), rename)
 }

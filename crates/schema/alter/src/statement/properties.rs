@@ -79,6 +79,10 @@ impl DdlStatement {
         )
     }
 
+    pub fn only_sorts_rows(&self) -> bool {
+        matches!(self, DdlStatement::AlterTable { actions, .. } if matches!(actions[..], [AlterAction::OrderRows(_)]))
+    }
+
     pub fn is_exchange(&self) -> bool {
         matches!(
             self,

@@ -60,6 +60,15 @@ impl PartitioningValues {
         partitioner.locate(row, handle).ok()?;
         Some((self.names.clone(), partitioner.last_values(&self.table)))
     }
+
+    /// Works like `describe`, for the last row that `copier` could not place.
+    pub(super) fn describe_last(
+        &self,
+        copier: &ilmenite_table::RepartitionCopier,
+    ) -> Option<(String, String)> {
+        let values = self.partitioner.as_ref().map(|_| copier.last_values(&self.table));
+        Some((self.names.clone(), values?))
+    }
 }
 
 pub(super) struct PlacementStage {

@@ -1,6 +1,6 @@
 //! Derives the stages that validate a statement's rows from the statement's dry run.
 
-use ilmenite_alter::schema::SubJob;
+use ilmenite_alter::schema::{SubJob, copy_target};
 use ilmenite_alter::{DdlError, DdlStatement, PartitionChange, Result, TableName};
 use ilmenite_catalog::{ForeignKey, ForeignKeys, Name, RowNumbering, SchemaView, TableId, TableInfo};
 use ilmenite_table::RowExtender;
@@ -139,7 +139,17 @@ impl Planner<'_> {
             }
         }
         let has_common_handles = |table: &TableInfo| table.is_common_handle || table.has_common_row_ids();
-        if table.id != finished.id
+        if table.id != finished.id && (table.partition.is_some() || finished.partition.is_some()) {
+            let copied = TableInfo {
+                repartition_target: Some(copy_target(table, finished.clone(), subjobs)?),
+                ..table.clone()
+            };
+            self.transform(RowStep::between(
+                table,
+                finished,
+                Transform::Repartition(Box::new(copied)),
+            ));
+        } else if table.id != finished.id
             || has_common_handles(table) != has_common_handles(finished)
             || (is_numbered && table.row_numbering.is_none())
         {

@@ -10,7 +10,7 @@ use ilmenite_codec::row::RowWriter;
 use ilmenite_codec::{HandleRef, RowDecoder, encode_record_key};
 use ilmenite_store::KvBatch;
 use ilmenite_table::{
-    HandleMaker, NumberColumn, RepartitionCopier, RowConverter, RowExtender, handle_layout, row_column,
+    HandleMaker, NumberReader, RepartitionCopier, RowConverter, RowExtender, handle_layout, row_column,
 };
 use ilmenite_task::TaskError;
 use ilmenite_types::Datum;
@@ -75,7 +75,8 @@ impl RowStep {
 }
 
 enum Transformer {
-    Number(Box<(NumberColumn, RowWriter)>),
+    /// The last field is the greatest number so far.
+    Number(Box<(NumberReader, RowWriter, u64)>),
     Rewrite(RowExtender),
     Rekey(Box<(RowDecoder, HandleMaker, Vec<Datum>)>),
     Convert(Box<RowConverter>),
@@ -96,9 +97,10 @@ impl TransformStage {
     pub(super) fn new(step: &RowStep) -> Result<Self> {
         let transformer = match &step.transform {
             Transform::Number(table) => {
-                let column = NumberColumn::for_table(table)?
+                let numbers = NumberReader::for_table(table)?
                     .ok_or_else(|| DdlError::bug("the table has no column to number"))?;
-                Transformer::Number(Box::new((column, RowWriter::new())))
+                let last = numbers.column.numbering.first.saturating_sub(1);
+                Transformer::Number(Box::new((numbers, RowWriter::new(), last)))
             }
             Transform::Rewrite(table) => Transformer::Rewrite(RowExtender::for_new_columns(table)?),
             Transform::Rekey { from, to } => {
@@ -112,6 +114,13 @@ impl TransformStage {
                 let mut table = table.clone();
                 table.indexes.retain(|index| index.vector.is_none());
                 table.retained_indexes.clear();
+                if let Some(layout) = table
+                    .repartition_target
+                    .as_mut()
+                    .and_then(|new| new.layout.as_mut())
+                {
+                    layout.table.indexes.retain(|index| index.vector.is_none());
+                }
                 let (copier, target) = RepartitionCopier::for_repartitioning(&table)?
                     .zip(table.after_repartitioning())
                     .ok_or_else(|| DdlError::bug("a repartitioning has no target layout"))?;
@@ -142,11 +151,19 @@ impl TransformStage {
         self.rows += 1;
         let (new_handle, row) = match &mut self.transformer {
             Transformer::Number(state) => {
-                let (column, writer) = &mut **state;
-                let (last, count) = (column.numbering.first.saturating_sub(1), self.rows as u64);
-                column.check_fit(last, count)?;
-                column.write(row, last + count, writer, &mut self.value)?;
-                (None, &self.value[..])
+                let (numbers, writer, last) = &mut **state;
+                match numbers.read(row, handle)?.filter(|_| numbers.column.is_shadow) {
+                    Some(number) => {
+                        *last = number.max(*last);
+                        (None, &row[..])
+                    }
+                    None => {
+                        numbers.column.check_fit(*last, 1)?;
+                        *last += 1;
+                        numbers.column.write(row, *last, writer, &mut self.value)?;
+                        (None, &self.value[..])
+                    }
+                }
             }
             Transformer::Rewrite(extender) => (None, extender.extend_shared(row, handle, &mut self.value)?),
             Transformer::Rekey(state) => {
@@ -162,7 +179,7 @@ impl TransformStage {
             Transformer::Repartition(state) => {
                 return match state.0.copy(from, row, handle, out)? {
                     true => Ok(()),
-                    false => Err(state.0.no_partition_error(row, handle)),
+                    false => Err(state.0.no_partition_error(from, row, handle)),
                 };
             }
         };
@@ -191,11 +208,14 @@ impl RowStage for TransformStage {
             };
             let (phase, cause) = match &mut self.transformer {
                 Transformer::Number(state) => {
-                    let number = u128::from(state.0.numbering.first) + self.rows as u128 - 1;
-                    (Phase::Numbering, Some((state.0.name.clone(), number.to_string())))
+                    let number = u128::from(state.2) + 1;
+                    (
+                        Phase::Numbering,
+                        Some((state.0.column.name.clone(), number.to_string())),
+                    )
                 }
                 Transformer::Rewrite(extender) => (Phase::Scan, extender.failed_column()),
-                Transformer::Repartition(state) => (Phase::Scan, state.1.describe(&row, handle)),
+                Transformer::Repartition(state) => (Phase::Scan, state.1.describe_last(&state.0)),
                 Transformer::Rekey(_) | Transformer::Convert(_) => (Phase::Scan, None),
             };
             batch.report(phase, Violation::from_expression_error(at, error, cause)?);

@@ -73,16 +73,17 @@ impl<'a> RowCopyState<'a> {
         if copied.map_err(DdlError::from)? {
             return Ok(());
         }
-        let error = self.copier.no_partition_error(row, handle).into();
-        // An imported row is not in the table, and an exchanged row may have another layout.
-        let is_repartitioned =
-            self.table.repartition_target.is_some() && self.table.target_layout().is_none();
-        let conflict = is_repartitioned.then(|| Conflict {
-            index: "PARTITION".into(),
-            entry: self.copier.last_values(self.table),
-            handles: vec![handle_text(self.table, &handle.to_owned())],
-            keys: vec![key.to_vec()],
-        });
+        let error = self.copier.no_partition_error(from, row, handle).into();
+        // An imported row is not in the table, so it has no conflict to list.
+        let target = self.table.after_repartitioning();
+        let conflict = target
+            .filter(|target| target.partition.is_some())
+            .map(|target| Conflict {
+                index: "PARTITION".into(),
+                entry: self.copier.last_values(&target),
+                handles: vec![handle_text(self.table, &handle.to_owned())],
+                keys: vec![key.to_vec()],
+            });
         Err(BuildFailure {
             error,
             conflicts: Vec::from_iter(conflict),

@@ -44,6 +44,12 @@ pub struct PendingColumnRules {
     /// Whether a conversion rejects a text such as '2' that names no ENUM or SET member, instead of taking it
     /// as the position of another member.
     pub requires_member_names: bool,
+    /// Whether the column becomes AUTO_INCREMENT, and the job replaces its NULLs with numbers.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub numbers_nulls: bool,
+    /// Whether the job also replaces its zeros, because the SQL mode lacks `NO_AUTO_VALUE_ON_ZERO`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub numbers_zeros: bool,
 }
 
 impl PendingColumnRules {

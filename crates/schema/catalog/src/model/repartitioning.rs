@@ -22,12 +22,12 @@ pub struct RepartitionTarget {
     /// copied. It is set only if rows in different partitions may share a row id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub row_ids: Option<i64>,
-    /// The destination of a copy that changes the rows' keys or encoding instead of their partitions.
+    /// The destination of a copy under a new table id. The destination has its own partitions and indexes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub layout: Option<TargetLayout>,
 }
 
-/// An unpartitioned table that receives a copy of the rows of one table or partition.
+/// A table that receives a copy of the rows of one table or partition.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct TargetLayout {
     /// The table or partition whose rows are copied.
@@ -37,10 +37,13 @@ pub struct TargetLayout {
     /// Whether the public columns are matched by position and encoded again. Otherwise only the row's key
     /// changes, so the copy also has the values that are retained for an undo.
     pub converts: bool,
+    /// The source's columns by which the copies are sorted, each with whether it is descending.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub order: Vec<(ColumnId, bool)>,
 }
 
 /// A write-only integer column in which a job gives each row a distinct number. NULL and 0 stand for a row
-/// that has no number yet.
+/// that has no number yet. If the column is a shadow column, the other rows keep their converted values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RowNumbering {
     pub column: ColumnId,

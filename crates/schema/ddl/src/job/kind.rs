@@ -169,6 +169,7 @@ impl JobType {
             AlterAction::AddIndex(_) => JobType::AddIndex,
             AlterAction::DropIndex { .. } => JobType::DropIndex,
             AlterAction::ClusterPrimaryKey => JobType::AddPrimaryKey,
+            AlterAction::Repartition(_) | AlterAction::OrderRows(_) => JobType::MultiSchemaChange,
             AlterAction::DropPrimaryKey => JobType::DropPrimaryKey,
             AlterAction::AddCheck(_) => JobType::AddCheck,
             AlterAction::DropCheck { .. } | AlterAction::DropConstraint { .. } => JobType::DropCheck,

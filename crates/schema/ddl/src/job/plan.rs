@@ -27,7 +27,7 @@ pub enum JobPlan {
     IndexedRewrite,
     /// The rows are copied to a new layout.
     Copy,
-    /// An ALTER TABLE that numbers the rows, or copies them to a clustered primary key, or both.
+    /// An ALTER TABLE that numbers the rows, or copies them to other keys or partitions, or both.
     Rekey,
     /// An EXCHANGE PARTITION that copies the rows of both tables to each other's layout.
     ExchangeCopy,
@@ -64,9 +64,10 @@ enum When {
     NewIndexes(bool),
     /// The job numbers the rows of its first (0) or second (1) table.
     NewNumbers(usize),
-    NewClusteredKey,
-    /// The job clusters the primary key and verifies fully.
-    VerifyingClusteredKey,
+    /// The job copies the rows to other keys or partitions.
+    NewLayout,
+    /// The job copies the rows and verifies fully.
+    VerifyingNewLayout,
     ValidatingExchange,
     Postponing,
     /// The previous step enters the group itself if it is needed.
@@ -112,8 +113,8 @@ const REKEY: &[StageGroup] = &[
     BARRIER,
     VERIFY,
     FOREIGN_KEYS,
-    (When::NewClusteredKey, COPY_STAGES),
-    (When::VerifyingClusteredKey, VERIFY.1),
+    (When::NewLayout, COPY_STAGES),
+    (When::VerifyingNewLayout, VERIFY.1),
     POSTPONE_AND_VERIFY,
     PUBLISH,
     DROP,
@@ -380,8 +381,8 @@ impl Job {
             When::NewForeignKeys => self.validates_foreign_keys() && self.builds_indexes(),
             When::NewIndexes(builds) => self.builds_indexes() == builds,
             When::NewNumbers(table) => self.row_copy.numbers[table],
-            When::NewClusteredKey => self.row_copy.clusters,
-            When::VerifyingClusteredKey => self.row_copy.clusters && self.reorg.verify == VerifyLevel::Full,
+            When::NewLayout => self.row_copy.copies,
+            When::VerifyingNewLayout => self.row_copy.copies && self.reorg.verify == VerifyLevel::Full,
             When::ValidatingExchange => self.statement.validates_exchange(),
             When::Postponing => self.postpones,
             When::Requested => false,

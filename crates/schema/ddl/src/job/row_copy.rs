@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct RowCopy {
     /// Whether the job numbers the rows of its first table, and of the second table of an exchange.
     pub numbers: [bool; 2],
-    /// Whether the job copies the rows to make the primary key clustered.
-    pub clusters: bool,
+    /// Whether the job ends by copying the rows to other keys or partitions.
+    #[serde(rename = "clusters")]
+    pub copies: bool,
     /// The greatest number in use after the first numbering task.
     pub last_number: u64,
     /// The destinations of a copy under a table lock, if a version up to catalog format 4 planned one. The job

@@ -227,7 +227,7 @@ fn unique_keys(
         pairs.clear();
         let has_partition = copier.copy(table.id, row, handle, &mut pairs)?;
         if !has_partition && !are_numbered && partition_error.is_none() {
-            partition_error = Some(DdlError::from(copier.no_partition_error(row, handle)));
+            partition_error = Some(DdlError::from(copier.no_partition_error(table.id, row, handle)));
         }
         for (key, value) in pairs.iter() {
             let index = match decode_table_key(key)? {

@@ -1,8 +1,8 @@
 //! The first step and the publish step of an ALTER TABLE job.
 
 use ilmenite_alter::schema::{
-    SubJob, begin_alter, begin_retention, check_foreign_key_values, check_referential_actions,
-    cluster_primary_key, clusters_key, drop_step, index_warnings, leaves_clustered_key, lossy_columns,
+    SubJob, apply_new_layout, begin_alter, begin_retention, check_foreign_key_values,
+    check_referential_actions, drop_step, index_warnings, leaves_clustered_key, lossy_columns,
     needs_validation_scan, overwrites_new_values, publish_alter, repeats_dropped_key, set_conversion_rules,
     with_replaced_objects,
 };
@@ -21,6 +21,7 @@ impl Step<'_> {
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;
         let before = table.clone();
+        let actions = &Box::pin(self.without_needless_numbering(&table, actions)).await?;
         let (subjobs, mut preview) = match self.job.origin {
             JobOrigin::Local => begin_local_change(&mut table, self.job, name, actions)?,
             _ => begin_alter(&mut table, self.job.id, actions, &self.job.time_zone)?,
@@ -100,7 +101,7 @@ impl Step<'_> {
         let before = table.clone();
         self.change_row_keys(&schema, &mut table).await?;
         let copy = table.repartition_target.take_if(|target| target.layout.is_some());
-        let copy = copy.and_then(|target| Some(target.layout?.table.id));
+        let copy = copy.and_then(|target| Some(target.layout?.table));
         self.finish_repartitioning(&mut table)?;
         let subjobs = std::mem::take(&mut self.job.subjobs);
         let published = publish_alter(&mut table, &subjobs);
@@ -124,8 +125,9 @@ impl Step<'_> {
                 None | Some(SchemaState::None)
             ) {}
         }
-        if clusters_key(&self.job.subjobs) {
-            cluster_primary_key(&mut table)?;
+        apply_new_layout(&mut table, &self.job.subjobs)?;
+        if let Some(copy) = &copy {
+            table.partition.clone_from(&copy.partition);
         }
         self.retain_for_undo(&schema, &before, &mut table)?;
         self.update_foreign_keys(&schema, &before, &mut table).await?;
@@ -138,12 +140,14 @@ impl Step<'_> {
                 .iter()
                 .flat_map(SubJob::removed_indexes)
                 .collect();
-            self.delete_indexes(&table, &removed)?;
+            self.delete_indexes(&before, &removed)?;
         }
         let continued = self.continued_auto_id(&before).await?;
         if let Some(copy) = copy {
-            self.switch_to_copy(&schema, &mut table, copy).await?;
+            self.switch_to_copy(&schema, (&before, &mut table), copy.id)
+                .await?;
         }
+        Box::pin(self.check_no_new_zero(&before, &table)).await?;
         // Update the state that is stored outside the table definition: the AUTO_INCREMENT counter and the
         // mapping from the table's name to its id.
         let subjobs = &self.job.subjobs;

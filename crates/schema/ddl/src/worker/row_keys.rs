@@ -1,11 +1,12 @@
-//! Handles the existing rows' keys when a table gains or loses a clustered primary key.
+//! Handles the existing rows' keys when an ALTER TABLE gives them another meaning, or copies the rows to other keys
+//! or partitions.
 
 use ilmenite_alter::schema::{
-    SubJob, begin_renumbering, change_row_keys, cluster_primary_key, clusters_key, finished_table,
-    first_number, reset_row_keys,
+    SubJob, apply_new_layout, begin_renumbering, change_row_keys, copy_target, finished_table, first_number,
+    layout_target, reset_row_keys,
 };
 use ilmenite_alter::{AlterAction, DdlError, Result};
-use ilmenite_catalog::{Meta, RepartitionTarget, SchemaInfo, SchemaState, TableId, TableInfo, TargetLayout};
+use ilmenite_catalog::{Meta, SchemaInfo, SchemaState, TableId, TableInfo, TargetLayout};
 use ilmenite_codec::Handle;
 use ilmenite_stats::write_counters;
 use ilmenite_table::row_handles;
@@ -36,19 +37,24 @@ impl Step<'_> {
     async fn plan_rekeying(&mut self, table: &mut TableInfo) -> Result<bool> {
         self.prepare_numbering(table).await?;
         self.job.row_copy.numbers[0] = table.row_numbering.is_some();
-        let clusters = self.clustered(table)?.is_some();
+        let copies = self.copy_destination(table)?.is_some();
         // A global temporary table has no stored rows to copy.
-        self.job.row_copy.clusters = clusters && table.has_rows();
-        Ok(clusters || table.row_numbering.is_some())
+        self.job.row_copy.copies = copies && table.has_rows();
+        Ok(copies || table.row_numbering.is_some())
     }
 
-    /// Returns the final definition of `table`, if the job makes its primary key clustered.
-    fn clustered(&self, table: &TableInfo) -> Result<Option<TableInfo>> {
-        if !clusters_key(&self.job.subjobs) {
+    /// Returns the final definition of `table`, if the job copies the rows to it.
+    fn copy_destination(&self, table: &TableInfo) -> Result<Option<TableInfo>> {
+        if !self
+            .job
+            .subjobs
+            .iter()
+            .any(|subjob| subjob.action.may_copy_rows())
+        {
             return Ok(None);
         }
         let mut finished = finished_table(table, self.job.leaves_key, &self.job.subjobs)?;
-        Ok(cluster_primary_key(&mut finished)?.then_some(finished))
+        Ok(apply_new_layout(&mut finished, &self.job.subjobs)?.then_some(finished))
     }
 
     /// Returns `false` if the row ids are to become the values of a new column, but do not fit its type.
@@ -90,23 +96,31 @@ impl Step<'_> {
     /// unique keys need no reconciliation, because the table has a complete index for each of them by now.
     pub(super) async fn prepare_copy(&mut self) -> Result<()> {
         let (schema, mut table) = self.job_table().await?;
-        let converts = self.job.statement.is_exchange();
-        let (source, mut target) = match self.clustered(&table)? {
-            Some(clustered) => (table.id, clustered),
-            None => self.exchange_destination().await?,
-        };
-        target.id = self.names.new_id(self.txn).await?;
-        table.repartition_target = Some(Box::new(RepartitionTarget {
-            state: SchemaState::DeleteOnly,
-            partition: None,
-            indexes: Vec::new(),
-            row_ids: None,
-            layout: Some(TargetLayout {
-                source,
-                table: target,
-                converts,
-            }),
-        }));
+        table.repartition_target = Some(match self.copy_destination(&table)? {
+            Some(mut finished) => {
+                self.names.assign_ids(self.txn, &mut finished).await?;
+                let keeps_row_ids = !finished.has_clustered_key() && !finished.has_common_row_ids();
+                let mut target = copy_target(&table, finished, &self.job.subjobs)?;
+                if keeps_row_ids {
+                    let sources = Vec::from_iter(table.physical_ids());
+                    target.row_ids = self
+                        .names
+                        .prepare_row_id_renumbering(self.txn, &schema, &table, &sources)
+                        .await?;
+                }
+                target
+            }
+            None => {
+                let (source, mut other) = self.exchange_destination().await?;
+                other.id = self.names.new_id(self.txn).await?;
+                layout_target(TargetLayout {
+                    source,
+                    table: other,
+                    converts: true,
+                    order: Vec::new(),
+                })
+            }
+        });
         self.job.schema_state = SchemaState::DeleteOnly;
         self.job.next_round();
         self.names.update_table(self.txn, &schema, &table).await
@@ -116,12 +130,21 @@ impl Step<'_> {
     pub(super) async fn switch_to_copy(
         &mut self,
         schema: &SchemaInfo,
-        table: &mut TableInfo,
+        (before, table): (&TableInfo, &mut TableInfo),
         copy: TableId,
     ) -> Result<()> {
-        let old = table.clone();
+        let old = TableInfo {
+            partition: before.partition.clone(),
+            ..table.clone()
+        };
+        let last_row_id = Meta::new(self.txn).row_id(schema.id, old.id).await?;
         (table.id, table.rows_since) = (copy, self.txn.start_ts().0);
         self.replace_table(schema, &old, table).await?;
+        if !table.has_clustered_key() {
+            Meta::new(self.txn)
+                .set_row_id(schema.id, copy, last_row_id)
+                .await?;
+        }
         Ok(write_counters::begin_with(self.txn, copy, self.job.row_count, Some(old.id)).await?)
     }
 
@@ -144,17 +167,27 @@ impl Step<'_> {
     /// existing keys must be valid in their new role, and new row ids are allocated above them.
     pub(super) async fn change_row_keys(&mut self, schema: &SchemaInfo, table: &mut TableInfo) -> Result<()> {
         let numbered = self.job.subjobs.iter().find_map(SubJob::new_numbered_column);
-        if self.job.row_copy.clusters {
+        if table
+            .target_layout()
+            .is_some_and(|layout| layout.table.has_clustered_key())
+        {
             change_row_keys(table, self.job.leaves_key, &self.job.subjobs);
             return Ok(());
         }
         if !self.job.leaves_key && numbered.is_none() {
             return Ok(());
         }
-        let handles = row_handles(self.txn.store(), table.id, self.txn.start_ts()).await?;
-        match (numbered, &handles) {
+        let mut handles = Vec::new();
+        for id in table.physical_ids().collect::<Vec<_>>() {
+            handles.extend(row_handles(self.txn.store(), id, self.txn.start_ts()).await?);
+        }
+        let last = handles
+            .iter()
+            .map(|(_, last)| last)
+            .max_by_key(|last| last.row_id());
+        match (numbered, last) {
             (_, None) | (Some(_), _) => {}
-            (None, Some((_, Handle::Int(max_id)))) => {
+            (None, Some(Handle::Int(max_id))) => {
                 if *max_id == i64::MAX {
                     return Err(DdlError::unsupported(format!(
                         "drop of a clustered primary key that contains the value {max_id}: no row ids \
@@ -167,7 +200,7 @@ impl Step<'_> {
             (None, Some(_)) => Meta::new(self.txn).set_row_id(schema.id, table.id, 0).await?,
         }
         change_row_keys(table, self.job.leaves_key, &self.job.subjobs);
-        if handles.is_none() {
+        if handles.is_empty() {
             reset_row_keys(table);
         }
         Ok(())

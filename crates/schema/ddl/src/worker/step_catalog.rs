@@ -420,6 +420,17 @@ impl StepCatalog {
         Ok(())
     }
 
+    /// Resets the counter of the table's `RowNumbering`, and makes all nodes forget what they know about it.
+    pub(super) fn reset_row_numbers(
+        &mut self,
+        txn: &mut Transaction,
+        schema: SchemaId,
+        table: TableId,
+    ) -> Result<()> {
+        self.auto_ids = true;
+        Ok(Meta::new(txn).set_row_number(schema, table, 0)?)
+    }
+
     /// Raises the table's row id counter above the rows stored under `id`, the table or partition that has
     /// just received rows.
     pub(super) async fn raise_row_id_counter(

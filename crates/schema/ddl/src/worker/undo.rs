@@ -90,7 +90,9 @@ impl Step<'_> {
                 &job.subjobs,
                 next,
             );
-            self.record_undo(vec![ReversibleChange::AlterTable(Box::new(change))]);
+            let mut changes = vec![ReversibleChange::AlterTable(Box::new(change))];
+            changes.extend(ReversibleChange::for_layout(before, table, &job.subjobs));
+            self.record_undo(changes);
         }
         if matches!(self.job.statement, DdlStatement::AlterPartitions { .. }) {
             self.record_partitioning(before, table);

@@ -15,6 +15,7 @@ use crate::encoding::{handle_layout, is_in_handle, missing_value, row_column};
 use crate::error::{Error, Result};
 use crate::generated_columns::{CheckConstraintValidator, RowExtender, needs_row_scan};
 use crate::retained::is_saved_from_key;
+use crate::row_numbers::NumberColumn;
 
 /// A validator that finds rows whose values violate the table's definition.
 pub struct ValueCheck<'t> {
@@ -31,6 +32,8 @@ pub struct ValueCheck<'t> {
     recomputed_row: Vec<u8>,
     /// The decoders for the key columns that the job writes into the rows: one with the key, one without.
     saved_keys: Option<[RowDecoder; 2]>,
+    /// The column whose zeros and NULLs the job has replaced with numbers.
+    numbered: Option<NumberColumn>,
 }
 
 impl<'t> ValueCheck<'t> {
@@ -88,6 +91,7 @@ impl<'t> ValueCheck<'t> {
             checks: None,
             recomputed_row: Vec::new(),
             saved_keys: None,
+            numbered: NumberColumn::for_table(table)?,
         })
     }
 
@@ -153,7 +157,16 @@ impl<'t> ValueCheck<'t> {
                 .decode(&Bytes::copy_from_slice(row), handle, None, &mut stored)?;
             self.decoder
                 .decode(&Bytes::copy_from_slice(recomputed), handle, None, &mut expected)?;
-            if let Some(at) = stored.iter().zip(&expected).position(|(a, b)| a != b) {
+            let is_wrong = |at: &usize| match &self.numbered {
+                Some(numbers)
+                    if numbers.numbering.column == self.computed[*at].id
+                        && numbers.replaces(&expected[*at]) =>
+                {
+                    numbers.replaces(&stored[*at])
+                }
+                _ => stored[*at] != expected[*at],
+            };
+            if let Some(at) = (0..stored.len()).find(is_wrong) {
                 let column = self.computed[at];
                 let [stored, expected] = [&stored[at], &expected[at]].map(|value| {
                     let mut text = String::new();

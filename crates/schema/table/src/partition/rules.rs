@@ -2,12 +2,12 @@
 
 use std::collections::HashSet;
 
-use ilmenite_catalog::{PartitionInfo, PartitionKind, TableInfo};
+use ilmenite_catalog::{ColumnInfo, PartitionInfo, PartitionKind, TableInfo};
 use ilmenite_error::Error as SqlError;
 use ilmenite_parser::sql::{BinaryOp, Expr as Ast, UnaryOp};
-use ilmenite_types::{FieldType, TypeCode};
+use ilmenite_types::{DateFlags, Datum, FieldType, TypeCode};
 
-use super::{PartitionMapping, Partitioner};
+use super::{PartitionMapping, Partitioner, parse_value};
 use crate::error::{Error, Result};
 use crate::generated_columns::{ExprOwner, TableExpr};
 
@@ -79,6 +79,66 @@ pub fn check_partitions(table: &TableInfo) -> Result<()> {
     })?;
     check_mapping(&partitioner)?;
     check_keys(table, partitioner.columns())
+}
+
+/// Checks that a partitioning that was defined for a column of the type `old` suits the column's new type.
+pub fn check_retyped_column(partition: &PartitionInfo, old: &FieldType, column: &ColumnInfo) -> Result<()> {
+    let new = &column.field_type;
+    if !partition.expression.is_empty() {
+        let tree = ilmenite_parser::parse_expression(&partition.expression)?;
+        return match old.tp != new.tp && lacks_needed_part(&tree, column) {
+            true => Err(SqlError::partition_function_varies().into()),
+            false => Ok(()),
+        };
+    }
+    let mut names = partition.columns.iter();
+    let at = names.position(|name| name.lower == column.name.lower);
+    // `check_partitions` rejects a type that no value would suit.
+    let Some(at) = at.filter(|_| is_allowed_in_column_list(new) && !new.is_blob()) else {
+        return Ok(());
+    };
+    let fits = |text: &String| match (parse_value(text, old), parse_value(text, new)) {
+        (_, Ok(Datum::Null)) => true,
+        _ if old.is_integer() != new.is_integer() => false,
+        _ if new.is_integer() => Datum::parse_default(text, new, DateFlags::ZEROS).is_ok(),
+        (Ok(Datum::Time(old)), Ok(Datum::Time(new))) => old == new,
+        (_, new) => new.is_ok(),
+    };
+    let tuples = partition.definitions.iter();
+    let tuples = tuples.flat_map(|definition| definition.in_values.iter().chain([&definition.less_than]));
+    let mut values = tuples.filter_map(|tuple| tuple.get(at));
+    match values.all(|text| text == "MAXVALUE" || text == "DEFAULT" || fits(text)) {
+        true => Ok(()),
+        false => Err(SqlError::partition_value_type().into()),
+    }
+}
+
+/// Returns whether the expression passes `column` to a function for dates or times that its type does not have.
+fn lacks_needed_part(tree: &Ast, column: &ColumnInfo) -> bool {
+    let is_column =
+        |tree: &Ast| matches!(tree, Ast::Column(read) if read.name.to_lowercase() == column.name.lower);
+    let lacks = |operand: &Ast, allowed: &[TypeCode]| match is_column(operand) {
+        true => !allowed.is_empty() && !allowed.contains(&column.field_type.tp),
+        false => lacks_needed_part(operand, column),
+    };
+    match tree {
+        Ast::Parenthesized(operand) | Ast::Unary { operand, .. } => lacks(operand, &[]),
+        Ast::Binary { left, right, .. } => lacks(left, &[]) || lacks(right, &[]),
+        Ast::Extract { operand, .. } => {
+            lacks(operand, &[TypeCode::Date, TypeCode::DateTime, TypeCode::Duration])
+        }
+        Ast::Function(call) => {
+            let allowed: &[TypeCode] = match &*call.name.to_uppercase() {
+                "ABS" | "CEIL" | "CEILING" | "FLOOR" | "UNIX_TIMESTAMP" => &[],
+                "HOUR" | "MICROSECOND" | "MINUTE" | "SECOND" | "TIME_TO_SEC" => {
+                    &[TypeCode::DateTime, TypeCode::Duration]
+                }
+                _ => &[TypeCode::Date, TypeCode::DateTime],
+            };
+            call.args.iter().any(|operand| lacks(operand, allowed))
+        }
+        _ => false,
+    }
 }
 
 fn check_definitions(partition: &PartitionInfo) -> Result<()> {

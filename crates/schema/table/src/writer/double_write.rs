@@ -6,7 +6,7 @@ use ilmenite_codec::Handle;
 use ilmenite_store::{Check, KvBatch, Transaction};
 
 use super::TableWriter;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::repartition_copier::RepartitionCopier;
 
 impl TableWriter {
@@ -39,8 +39,15 @@ impl TableWriter {
             txn.delete(Bytes::copy_from_slice(key), Check::None)?;
         }
         pairs.clear();
-        if let Some((from, handle, row)) = new.filter(|_| self.double_write_inserts == Some(true)) {
-            copier.copy(from, &row, handle.as_ref(), &mut pairs)?;
+        if let Some((from, handle, row)) = new.filter(|_| self.double_write_inserts == Some(true))
+            && !copier.copy(from, &row, handle.as_ref(), &mut pairs)?
+            && self.table.target_layout().is_some()
+        {
+            // The target's partitioning reads the job's new columns, so `route_rows` could not apply it.
+            return Err(match copier.no_partition_error(from, &row, handle.as_ref()) {
+                Error::Expression(error) => Error::PendingRule(error),
+                error => error,
+            });
         }
         for (key, value) in pairs.iter() {
             let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));

@@ -1,7 +1,9 @@
 //! Translates the clauses of ALTER TABLE into actions, preserving their order.
 
-use ilmenite_alter::schema::{begin_alter, clusters_key};
-use ilmenite_alter::{AlterAction as Action, ColumnPosition as Position, DdlStatement, TableName as Target};
+use ilmenite_alter::schema::{altered_columns, begin_alter, clusters_key};
+use ilmenite_alter::{
+    AlterAction as Action, ColumnPosition as Position, DdlStatement, NewPartitioning, TableName as Target,
+};
 use ilmenite_catalog::{ColumnInfo, Name, TableInfo};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::declared_type::{collation_said, max_varchar};
@@ -17,7 +19,8 @@ use super::create::auto_id_cache;
 use super::foreign_key::foreign_key;
 use super::generated_key::loses_key;
 use super::index::{check_primary_parts, column_key};
-use super::partition::{check_partitions_named, partition_change};
+use super::partition::{check_partitions_named, partition_change, partition_info};
+use super::row_order::row_order;
 use super::{TranslateContext, check_engine, check_online};
 
 fn position(position: &Option<ColumnPosition>) -> Option<Position> {
@@ -65,17 +68,18 @@ pub(super) fn alter_table(
     let AlterTableTranslator {
         target, mut actions, ..
     } = altering;
-    if let Some(change) = division {
-        if !actions.is_empty() {
-            return Err(beside_others());
-        }
-        let indexes = match change {
-            PartitionChange::Divide(_, indexes) => indexes.iter(),
-            _ => [].iter(),
-        };
+    let existing = ctx.table(&target).map(|table| &**table);
+    let sorts = clauses
+        .iter()
+        .any(|clause| matches!(clause, AlterAction::OrderBy(_)));
+    if let Some(change) = division.filter(|_| sorts || !actions.is_empty()) {
+        actions.push(repartition(change, existing, &actions, ctx)?);
+    }
+    actions.extend(row_order(existing, (clauses, &actions), online, warnings)?);
+    if let Some(change) = division.filter(|_| matches!(actions[..], [] | [Action::Repartition(_)])) {
         return Ok(DdlStatement::AlterPartitions {
             change: partition_change(change, ctx.table(&target), ctx)?,
-            indexes: indexes.map(|(name, global)| (Name::new(name), *global)).collect(),
+            indexes: index_scopes(change),
             table: target,
         });
     }
@@ -115,8 +119,42 @@ pub(super) fn alter_table(
     })
 }
 
+fn index_scopes(change: &PartitionChange) -> Vec<(Name, bool)> {
+    let indexes = match change {
+        PartitionChange::Divide(_, indexes) => &indexes[..],
+        _ => &[],
+    };
+    indexes
+        .iter()
+        .map(|(name, global)| (Name::new(name), *global))
+        .collect()
+}
+
+/// Translates the PARTITION BY or REMOVE PARTITIONING that follows the clauses `actions`.
+fn repartition(
+    change: &PartitionChange,
+    table: Option<&TableInfo>,
+    actions: &[Action],
+    ctx: &TranslateContext<'_>,
+) -> Result<Action> {
+    let partition = match (change, table) {
+        (PartitionChange::Divide(by, _), Some(table)) => {
+            // The job reports an invalid clause, unless an earlier job makes it valid.
+            let columns = altered_columns(table, actions);
+            let columns = columns.unwrap_or_else(|_| table.public_columns().cloned().collect());
+            Some(Box::new(partition_info(by, &columns, ctx)?))
+        }
+        // The job reports a table that does not exist.
+        (PartitionChange::Divide(..) | PartitionChange::Unite, _) => None,
+        _ => return Err(beside_others()),
+    };
+    let indexes = index_scopes(change);
+    Ok(Action::Repartition(NewPartitioning { partition, indexes }))
+}
+
 /// Adds a warning if a new primary key does not get the CLUSTERED or NONCLUSTERED option that it specifies.
-/// ALTER TABLE clusters a key only if its column is a new AUTO_INCREMENT column.
+/// ALTER TABLE clusters a key only if its column is a new AUTO_INCREMENT column, or if it copies the rows of a
+/// clustered table anyway.
 fn warn_of_ignored_clustering(
     table: &TableInfo,
     clauses: &[AlterAction],
@@ -259,7 +297,7 @@ impl AlterTableTranslator<'_> {
             AlterAction::DropForeignKey { name } => Action::DropForeignKey {
                 name: Name::new(name),
             },
-            // The session sorts the rows before the job. See `row_order`.
+            // The effect of ORDER BY depends on all other clauses. See `row_order`.
             AlterAction::Nothing | AlterAction::OrderBy(_) => return Ok(()),
             AlterAction::Partitions(_) => return Err(beside_others()),
             AlterAction::RebuildPartitions(names) => {
@@ -304,11 +342,18 @@ impl AlterTableTranslator<'_> {
     ) -> Result<()> {
         let mut info = declared_column(column, &self.column_ctx, self.warnings)?;
         let before = existing_column(self.ctx, &self.target, name);
-        let in_primary = before.is_some_and(|c| c.field_type.flags.has(FieldFlags::PRI_KEY));
+        let in_primary = before
+            .as_ref()
+            .is_some_and(|c| c.field_type.flags.has(FieldFlags::PRI_KEY));
         if in_primary && !self.drops_primary_key && column.nullable == Some(true) {
             return Err(Error::primary_cant_have_null());
         }
         info.origin_default = None;
+        let is_numbered = |column: &ColumnInfo| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT);
+        if is_numbered(&info) && !before.as_ref().is_some_and(is_numbered) {
+            let rules = &mut info.generated.pending_rules;
+            (rules.numbers_nulls, rules.numbers_zeros) = (true, self.ctx.numbers_zeros);
+        }
         self.actions.push(Action::ModifyColumn {
             name: Name::new(name),
             column: Box::new(info),

@@ -138,7 +138,6 @@ impl Previewer {
     /// Applies a change to the simulated schema, and returns its EXPLAIN rows.
     pub(crate) async fn apply(&mut self, ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<PreviewRow>> {
         check_ddl_privileges(ctx, ddl)?;
-        let sorts = super::row_order::row_order(ctx, ddl)?.is_some();
         let (mut rows, remaining) = Box::pin(preview_own(ctx, ddl)).await?;
         match remaining {
             RemainingChange::Nothing => {}
@@ -158,16 +157,6 @@ impl Previewer {
                 rows[0].definitions = published.remove(0).definitions;
                 rows.extend(published);
             }
-        }
-        if sorts {
-            rows.push(
-                PreviewRow::new(
-                    "order by",
-                    "blocking",
-                    "rewrites every row in one transaction, for which writers wait",
-                )
-                .found(FindingKind::Blocking),
-            );
         }
         Ok(rows)
     }

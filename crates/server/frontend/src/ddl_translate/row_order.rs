@@ -1,73 +1,64 @@
 //! Decides whether ALTER TABLE … ORDER BY sorts the rows. As in InnoDB, it does so only if no key determines
 //! their order.
 
-use ilmenite_alter::DdlStatement;
+use ilmenite_alter::AlterAction as Action;
 use ilmenite_alter::schema::begin_alter;
-use ilmenite_catalog::{IndexColumn, TableInfo};
+use ilmenite_catalog::{IndexColumn, Name, TableInfo};
 use ilmenite_error::{Error, Result};
-use ilmenite_parser::{AlterAction, Ddl, TableName};
-use ilmenite_session::{SessionContext, Warnings};
+use ilmenite_parser::{AlterAction, OnlineOptions};
+use ilmenite_session::Warnings;
 
-use super::run::with_warnings;
-use super::translate;
-
-pub(super) struct RowOrder<'d> {
-    pub table: &'d TableName,
-    /// The names that the columns have before the statement, each with whether it is descending.
-    pub columns: &'d [(String, bool)],
-}
-
-/// Returns the order into which the rows must be sorted before the statement's other clauses run. Adds a warning
-/// if the statement has an ORDER BY without effect.
-pub(super) fn row_order<'d>(ctx: &mut SessionContext, ddl: &'d Ddl) -> Result<Option<RowOrder<'d>>> {
-    let Ddl::AlterTable {
-        table,
-        actions,
-        online,
-    } = ddl
-    else {
-        return Ok(None);
-    };
-    let Some(AlterAction::OrderBy(columns)) = actions
+/// Returns the action that sorts the rows of `table`, if `clauses` have an ORDER BY. `actions` are the translated
+/// other clauses. Adds a warning instead if the ORDER BY has no effect.
+pub(super) fn row_order(
+    table: Option<&TableInfo>,
+    (clauses, actions): (&[AlterAction], &[Action]),
+    online: &OnlineOptions,
+    warnings: &mut Warnings,
+) -> Result<Option<Action>> {
+    let Some(AlterAction::OrderBy(columns)) = clauses
         .iter()
-        .rfind(|action| matches!(action, AlterAction::OrderBy(_)))
+        .rfind(|clause| matches!(clause, AlterAction::OrderBy(_)))
     else {
         return Ok(None);
     };
-    // MySQL rejects these combinations, but released versions accept them.
-    let must_be_online = matches!(online.algorithm.as_deref(), Some("INPLACE" | "INSTANT"))
-        || online.lock.as_deref() == Some("NONE");
-    with_warnings(ctx, |ctx, warnings| {
-        if must_be_online {
-            warnings.warn(&Error::unknown(
-                "ORDER BY ignored because sorting blocks writes; omit ALGORITHM and LOCK to sort the rows",
-            ));
-            return Ok(None);
-        }
-
-        let target = ctx.target(table)?;
-        let before = ctx
-            .table(&target)
-            .ok_or_else(|| Error::no_such_table(&target.schema, &target.table))?;
-        if before.view.is_some() || before.sequence.is_some() {
-            return Err(Error::wrong_object(&target, "BASE TABLE"));
-        }
-        let mut after = TableInfo::clone(before).without_pending_changes();
-        if let DdlStatement::AlterTable { actions, .. } = translate(ddl, ctx, &mut Warnings::default())? {
-            after = begin_alter(&mut after, 0, &actions, "UTC")?.1;
-        }
-        if before.has_clustered_key() || has_ordering_key(&after) {
-            warnings.warn(&Error::unknown(format!(
-                "ORDER BY ignored as there is a user-defined clustered index in the table '{}'",
-                before.name
-            )));
-            return Ok(None);
-        }
-        match columns.iter().find(|(name, _)| before.column(name).is_none()) {
-            Some((name, _)) => Err(Error::unknown_column(name, "order clause")),
-            None => Ok(Some(RowOrder { table, columns })),
-        }
-    })
+    // MySQL rejects this combination, but released versions accept it.
+    if online.algorithm.as_deref() == Some("INSTANT") {
+        warnings.warn(&Error::unknown(
+            "ORDER BY ignored because sorting rewrites the table; omit ALGORITHM=INSTANT to sort the rows",
+        ));
+        return Ok(None);
+    }
+    let order = columns
+        .iter()
+        .map(|(name, descending)| (Name::new(name), *descending));
+    let sort = Some(Action::OrderRows(order.collect()));
+    // The job reports a missing table, a view and an invalid clause.
+    let Some(before) = table.filter(|table| table.view.is_none() && table.sequence.is_none()) else {
+        return Ok(sort);
+    };
+    let Ok((subjobs, after)) = begin_alter(&mut before.clone().without_pending_changes(), 0, actions, "UTC")
+    else {
+        return Ok(sort);
+    };
+    if before.has_clustered_key() || has_ordering_key(&after) {
+        warnings.warn(&Error::unknown(format!(
+            "ORDER BY ignored as there is a user-defined clustered index in the table '{}'",
+            before.name
+        )));
+        return Ok(None);
+    }
+    if subjobs.iter().any(|subjob| subjob.fills_numbers) {
+        warnings.warn(&Error::unknown(
+            "The new AUTO_INCREMENT column numbers the rows in their order before ORDER BY; to number the sorted \
+             rows, add the column in a later statement",
+        ));
+    }
+    let is_known = |name: &str| before.column(name).is_some_and(|column| column.is_shown());
+    match columns.iter().find(|(name, _)| !is_known(name)) {
+        Some((name, _)) => Err(Error::unknown_column(name, "order clause")),
+        None => Ok(sort),
+    }
 }
 
 /// Returns whether the table has a primary key, or a unique key that InnoDB would use as one.

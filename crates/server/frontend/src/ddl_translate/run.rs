@@ -10,7 +10,6 @@ use ilmenite_executor::{ResultSink, StatementOutcome, StopReason};
 use ilmenite_expr::SqlMode;
 use ilmenite_parser::{AlterAction, CreateTable, Ddl};
 use ilmenite_session::rowset::{RowSet, int_column};
-use ilmenite_session::statement::reorder_rows;
 use ilmenite_session::table_locks::renames_of;
 use ilmenite_session::{SessionContext, Warnings};
 use ilmenite_types::{Datum, portable_zone_name};
@@ -23,7 +22,6 @@ use super::fulltext::apply_settings;
 use super::privileges::check_ddl_privileges;
 use super::programs::{run_program_ddl, translate_program};
 use super::progress::{beside, follow, report};
-use super::row_order::row_order;
 use super::session_settings::SessionSettings;
 use super::view::create_view;
 use super::{TranslateContext, translate};
@@ -37,9 +35,6 @@ pub(crate) async fn run(
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
     check_ddl_privileges(ctx, ddl)?;
-    if let Some(order) = row_order(ctx, ddl)? {
-        Box::pin(reorder_rows(ctx, order.table, order.columns)).await?;
-    }
     if let Some(outcome) = Box::pin(run_own(ctx, ddl)).await? {
         return Ok(outcome);
     }

@@ -85,6 +85,7 @@ impl SessionSettings {
             generate_primary_key: self.generate_primary_key,
             engine_substitution: !mode.has(SqlMode::NO_ENGINE_SUBSTITUTION),
             is_strict: mode.is_strict(),
+            numbers_zeros: !mode.has(SqlMode::NO_AUTO_VALUE_ON_ZERO),
         })
     }
 

@@ -23,6 +23,7 @@ fn run(text: &str) -> Result<(DdlStatement, Warnings)> {
         generate_primary_key: false,
         engine_substitution: false,
         is_strict: true,
+        numbers_zeros: true,
     };
     let mut warnings = Warnings::default();
     let statement = translate(&ddl, &ctx, &mut warnings)?;

@@ -8,7 +8,7 @@ use ilmenite_alter::{AlterAction as Action, DdlStatement, PartitionChange};
 use ilmenite_catalog::{ColumnInfo, Name, TableInfo};
 use ilmenite_error::{Error, Result, WarningLevel};
 use ilmenite_executor::StatementOutcome;
-use ilmenite_parser::sql::{Expr, Query};
+use ilmenite_parser::sql::{Expr, OrderItem, Query};
 use ilmenite_parser::{CreateTable, Ddl, TableName};
 use ilmenite_session::SessionContext;
 use ilmenite_session::statement::DiscardSink;
@@ -213,7 +213,17 @@ fn own_actions(statement: DdlStatement) -> Result<Vec<Action>> {
         DdlStatement::AlterTable { actions, .. } if actions.iter().any(refers) => {
             Err(Error::cannot_add_foreign_key())
         }
-        DdlStatement::AlterTable { actions, .. } => Ok(actions),
+        DdlStatement::AlterTable { actions, .. } => {
+            let partitioning = actions.iter().find_map(|action| match action {
+                Action::Repartition(new) => Some(new.partition.is_some()),
+                _ => None,
+            });
+            match partitioning {
+                Some(true) => Err(Error::partitioned_temporary()),
+                Some(false) => Err(Error::not_partitioned()),
+                None => Ok(actions),
+            }
+        }
         DdlStatement::AlterPartitions {
             change: PartitionChange::Divide(_),
             ..
@@ -232,6 +242,10 @@ pub(crate) struct TemporaryTableAlteration {
     renamed: String,
     /// The columns to copy, each with the SQL expression that supplies its value.
     kept: Vec<(String, Expr)>,
+    /// The order in which the rows are copied.
+    order: Vec<OrderItem>,
+    /// Whether the copy replaces the zeros of a column that becomes AUTO_INCREMENT.
+    numbers_zeros: bool,
     /// Descriptions of the data that the change discards.
     pub discarded: Vec<String>,
 }
@@ -244,7 +258,13 @@ pub(crate) fn altered(
     name: &str,
     old: TableInfo,
 ) -> Result<TemporaryTableAlteration> {
-    let actions = own_actions(translated(ctx, ddl)?)?;
+    let mut actions = own_actions(translated(ctx, ddl)?)?;
+    let numbers_zeros = actions.iter().any(|action| {
+        matches!(action, Action::ModifyColumn { column, .. } if column.generated.pending_rules.numbers_zeros)
+    });
+    // The INSERT that copies the rows also numbers them.
+    actions.iter_mut().for_each(Action::withdraw_numbering);
+    let mut order = Vec::new();
     let mut new = old.clone();
     let (subjobs, after) = begin_alter(&mut new, 0, &actions, "UTC")?;
     let mut new = finished_table(&new, leaves_clustered_key(&old, &after), &subjobs)?;
@@ -277,6 +297,11 @@ pub(crate) fn altered(
                 new.name = to.table.clone();
             }
             Action::AutoIncrement(next) => new.auto_inc_id = *next,
+            Action::OrderRows(columns) => order.extend(columns.iter().map(|(name, descending)| OrderItem {
+                expr: Expr::column(&name.original),
+                descending: *descending,
+                nulls_first: None,
+            })),
             _ => {}
         }
     }
@@ -307,6 +332,8 @@ pub(crate) fn altered(
         moved,
         renamed,
         kept,
+        order,
+        numbers_zeros,
         discarded: ilmenite_ddl::discarded_by_alter(&old, &actions)?,
     })
 }
@@ -327,11 +354,14 @@ async fn alter(
         database: Some(database.to_owned()),
         name: name.to_owned(),
     };
-    let from = Query::of_values(from, Some(source));
-    // The copy must preserve AUTO_INCREMENT values, including 0, and must not change LAST_INSERT_ID().
+    let mut from = Query::of_values(from, Some(source));
+    from.order_by = table.order;
+    // The copy must preserve existing AUTO_INCREMENT values, including 0, and must not change LAST_INSERT_ID().
     let (vars, last_insert_id) = (ctx.vars.clone(), ctx.last_insert_id);
-    let mode = format!("{},NO_AUTO_VALUE_ON_ZERO", ctx.variable("sql_mode", Scope::Any)?);
-    ctx.vars.set_by_name("sql_mode", mode.trim_start_matches(','));
+    if !table.numbers_zeros {
+        let mode = format!("{},NO_AUTO_VALUE_ON_ZERO", ctx.variable("sql_mode", Scope::Any)?);
+        ctx.vars.set_by_name("sql_mode", mode.trim_start_matches(','));
+    }
     let copied = fill(ctx, database, &to, &from, None).await;
     (ctx.vars, ctx.last_insert_id) = (vars, last_insert_id);
     let copied = match copied {

@@ -152,6 +152,194 @@ async fn renumbering_loses_no_write_and_can_be_cancelled() {
     node.stop().await;
 }
 
+/// Creates the table `t` with `definition`, and runs `change` on it among writes: cancelled at three points, and
+/// then to its end. Returns the table's expected contents and the job's id.
+async fn change_among_writes(node: &Node, definition: &str, change: &str) -> (Model, i64) {
+    let s = &mut node.session();
+    ok(s, &format!("CREATE TABLE t {definition}")).await;
+    let mut models = [Model::fill(s, "t", 1000).await];
+    let (change, definition) = (
+        format!("ALTER TABLE t {change}"),
+        rows(s, "SHOW CREATE TABLE t").await,
+    );
+    for versions in [1, 3, 9] {
+        let id = run_stepwise(node, &change, &mut models, versions).await;
+        end(s, "CANCEL", id, JobState::RollbackDone).await;
+        all(s, "ALTER TABLE t COMMENT ''; ADMIN CHECK TABLE t").await;
+        assert_eq!(rows(s, "SHOW CREATE TABLE t").await, definition);
+    }
+    let id = run_stepwise(node, &change, &mut models, usize::MAX).await;
+    end(s, "COMPLETE", id, JobState::Synced).await;
+    s.engine.catalog.refresh().await.unwrap();
+    ok(s, "ADMIN CHECK TABLE t").await;
+    let [model] = models;
+    model.assert_is(s, "t").await;
+    (model, id)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn change_of_columns_and_partitions_loses_no_write_and_can_be_undone() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    for (definition, change) in [
+        (
+            "(k INT PRIMARY KEY, v INT, KEY (v)) PARTITION BY KEY (k) PARTITIONS 3",
+            "MODIFY k DECIMAL(6, 1)",
+        ),
+        (
+            "(k CHAR(4) CHARSET latin1, v INT, UNIQUE (v) GLOBAL) PARTITION BY KEY (k) PARTITIONS 3",
+            "MODIFY k VARCHAR(9) COLLATE utf8mb4_0900_ai_ci",
+        ),
+        (
+            "(k CHAR(4) PRIMARY KEY, v INT NOT NULL, KEY (v))",
+            "DROP PRIMARY KEY, ADD PRIMARY KEY (k, v) PARTITION BY HASH (v) PARTITIONS 4",
+        ),
+        (
+            "(k INT, v INT, PRIMARY KEY (k, v)) PARTITION BY HASH (v) PARTITIONS 4",
+            "DROP PRIMARY KEY, ADD PRIMARY KEY (k) REMOVE PARTITIONING",
+        ),
+    ] {
+        ok(s, &format!("CREATE TABLE t {definition}")).await;
+        let old_definition = rows(s, "SHOW CREATE TABLE t").await;
+        ok(s, "DROP TABLE t").await;
+        let (mut model, id) = change_among_writes(&node, definition, change).await;
+        assert_eq!(
+            rows(s, &format!("ADMIN UNDO DDL JOBS {id}")).await,
+            [format!("{id}|successful")]
+        );
+        assert_eq!(rows(s, "SHOW CREATE TABLE t").await, old_definition);
+        model.write(s).await;
+        model.assert_is(s, "t").await;
+        all(s, "ADMIN CHECK TABLE t; DROP TABLE t").await;
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn write_during_a_change_of_partitions_must_suit_the_new_partitions_and_keys() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    all(
+        s,
+        "CREATE TABLE t (k INT, v INT) PARTITION BY HASH (v) PARTITIONS 4; INSERT INTO t VALUES (1, 1);
+         SET ilmenite_ddl_postpone_publish = ON;
+         ALTER TABLE t ADD PRIMARY KEY (k) PARTITION BY RANGE (k) (PARTITION p VALUES LESS THAN (10))",
+    )
+    .await;
+    assert_eq!(fails(s, "INSERT INTO t VALUES (1, 2)").await, 1062);
+    assert_eq!(
+        fails(s, "INSERT IGNORE INTO t VALUES (2, 2), (10, 2)").await,
+        1526
+    );
+    all(s, "BEGIN; INSERT INTO t VALUES (3, 3)").await;
+    assert_eq!(fails(s, "UPDATE t SET k = k + 8").await, 1526);
+    ok(s, "COMMIT").await;
+    let id = newest_job(s).await;
+    end(s, "COMPLETE", id, JobState::Synced).await;
+    assert_eq!(rows(s, "SELECT * FROM t ORDER BY k").await, ["1|1", "3|3"]);
+    ok(s, "ADMIN CHECK TABLE t").await;
+    node.stop().await;
+}
+
+async fn newest_job(s: &mut SessionContext) -> i64 {
+    let newest = rows(s, "SELECT MAX(JOB_ID) FROM information_schema.ddl_jobs").await;
+    newest[0].parse().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn order_by_sorts_the_rows_that_are_written_meanwhile_and_cannot_be_undone() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    let (mut model, id) = change_among_writes(&node, "(k INT, v INT, KEY (k))", "ORDER BY v DESC, k").await;
+    let sorted = rows(s, "SELECT * FROM t ORDER BY v DESC, k").await;
+    assert_eq!(rows(s, "SELECT * FROM t").await, sorted);
+    let undone = rows(s, &format!("ADMIN UNDO DDL JOBS {id}")).await;
+    assert!(
+        undone[0].contains("the order of the rows before ORDER BY is not recorded"),
+        "{undone:?}"
+    );
+    model.write(s).await;
+    ok(s, "ALTER TABLE t ADD c INT, ORDER BY k").await;
+    let id = newest_job(s).await;
+    ok(s, &format!("ADMIN UNDO DDL JOBS {id}")).await;
+    let warnings = rows(s, "SHOW WARNINGS").await;
+    assert!(
+        warnings.iter().any(|row| row.starts_with("Warning|8294|")),
+        "{warnings:?}"
+    );
+    assert_eq!(fails(s, "SELECT c FROM t").await, 1054);
+    model.assert_is(s, "t").await;
+    ok(s, "ADMIN CHECK TABLE t").await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn column_that_becomes_auto_increment_gets_distinct_numbers_among_writes() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    for definition in [
+        "(k INT PRIMARY KEY, v INT, id INT, UNIQUE (id))",
+        "(k INT, v INT, id INT NOT NULL DEFAULT 0, PRIMARY KEY (id, k)) PARTITION BY HASH (id) PARTITIONS 3",
+    ] {
+        let (mut model, id) = change_among_writes(&node, definition, "MODIFY id INT AUTO_INCREMENT").await;
+        model.write(s).await;
+        let unnumbered = "SELECT COUNT(*) - COUNT(DISTINCT NULLIF(id, 0)) FROM t";
+        assert_eq!(rows(s, unnumbered).await, ["0"]);
+        assert!(
+            s.engine
+                .catalog
+                .view()
+                .table("test", "t")
+                .unwrap()
+                .has_clustered_key()
+        );
+        assert_eq!(
+            rows(s, &format!("ADMIN UNDO DDL JOBS {id}")).await,
+            [format!("{id}|successful")]
+        );
+        // Only the row that was inserted after the job has no old value.
+        assert_eq!(rows(s, "SELECT COUNT(*) FROM t WHERE id > 0").await, ["1"]);
+        assert!(
+            s.engine
+                .catalog
+                .view()
+                .table("test", "t")
+                .unwrap()
+                .has_clustered_key()
+        );
+        model.assert_is(s, "t").await;
+        all(s, "ADMIN CHECK TABLE t; DROP TABLE t").await;
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn zero_that_is_written_while_a_column_becomes_auto_increment_is_never_published() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    let change = "ALTER TABLE t MODIFY id INT AUTO_INCREMENT, ADD KEY (id)";
+    all(
+        s,
+        "CREATE TABLE t (id INT); INSERT INTO t VALUES (5); SET ilmenite_ddl_postpone_publish = ON",
+    )
+    .await;
+    all(s, &format!("{change}; INSERT INTO t VALUES (0)")).await;
+    let id = newest_job(s).await;
+    ok(s, &format!("ADMIN COMPLETE DDL JOBS {id}")).await;
+    let job = until(s, id, |job| job.state == JobState::RollbackDone).await;
+    assert_eq!(job.error.map(|error| error.code()), Some(8200));
+    // A number that a writer allocates follows the values that writers have supplied.
+    all(
+        s,
+        &format!("{change}; INSERT INTO t VALUES (7); INSERT INTO t VALUES (NULL)"),
+    )
+    .await;
+    let id = newest_job(s).await;
+    end(s, "COMPLETE", id, JobState::Synced).await;
+    assert_eq!(rows(s, "SELECT * FROM t ORDER BY id").await, ["5", "6", "7", "8"]);
+    node.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn exchange_loses_no_write_and_refuses_rows_of_other_partitions() {
     let node = Node::open().await;

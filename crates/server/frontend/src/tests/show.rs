@@ -39,6 +39,7 @@ fn table(text: &str) -> TableInfo {
         generate_primary_key: false,
         engine_substitution: false,
         is_strict: true,
+        numbers_zeros: true,
     };
     match translate(&ddl, &ctx, &mut Warnings::default()).unwrap() {
         DdlStatement::CreateTable(create) => build_table(&create).unwrap(),

@@ -19,9 +19,6 @@ use crate::row_queue::RowQueue;
 
 /// Deletes the rows of one target while the input is read, and then those of each other target.
 pub(crate) async fn run<'a>(cx: &mut DmlContext<'a>, plan: &'a DeletePlan) -> Result<AttemptResult> {
-    if plan.reinserts {
-        return Box::pin(super::reorder::run(cx, plan)).await;
-    }
     let mut seen = SeenRows::new(&plan.targets, &plan.rows, cx.env());
     let (first, mode) = match plan.leading_target {
         _ if !cx.observes_writes => (0, InputMode::unobserved(cx, seen.may_repeat())?),

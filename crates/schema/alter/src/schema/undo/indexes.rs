@@ -214,10 +214,14 @@ impl Merge<'_> {
         (index.is_restored && self.actions.iter().all(allows)).then_some(retained.index.id)
     }
 
-    /// Adapts an index to the table's current partitioning and to the final types of its columns.
+    /// Adapts an index to the table's final partitioning and to the final types of its columns.
     fn buildable_spec(&self, spec: &IndexSpec) -> IndexSpec {
         let mut spec = spec.clone();
-        spec.global &= self.table.partition.is_some();
+        let restored = self.actions.iter().find_map(|action| match action {
+            AlterAction::Repartition(old) => Some(&old.partition),
+            _ => None,
+        });
+        spec.global &= restored.unwrap_or(&self.table.partition).is_some();
         // The publish step restores this flag, so that one restored index does not replace another.
         spec.implicit = false;
         for part in &mut spec.columns {
@@ -248,6 +252,10 @@ impl Merge<'_> {
                     new.name
                 )));
             }
+            // Restoring a column's old values rewrites it, even if its type stays.
+            stays_clustered &= !self.table.kept_columns.iter().any(|retained| {
+                retained.job == self.target.job && retained.column.lineage() == column.lineage
+            });
             stays_clustered &=
                 now.is_some_and(|now| data_type(now) == data_type(new) && now.generated == new.generated);
         }

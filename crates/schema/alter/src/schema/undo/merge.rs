@@ -8,6 +8,7 @@ use ilmenite_error::{Error, code};
 use ilmenite_types::FieldFlags;
 
 use super::plan::{UndoPlan, cannot_undo_error};
+use super::record::ReversibleChange;
 use super::snapshot::{Definition, Objects, TableChange, TableSnapshot};
 use crate::error::{DdlError, Result};
 use crate::schema::MAX_NAME_CHARS;
@@ -67,12 +68,13 @@ pub(super) struct Merge<'a> {
     missing_kind: Option<&'static str>,
 }
 
-/// Plans the ALTER TABLE that reverts `change`. `rename` is the clause that restores the table's name.
+/// Plans the ALTER TABLE that reverts `change` and `layout`, the job's changes to the partitions and the order
+/// of the rows. `rename` is the clause that restores the table's name.
 pub(super) fn plan(
     view: &SchemaView,
     target: &UndoTarget,
     (name, table): (TableName, &TableInfo),
-    change: &TableChange,
+    (change, layout): (&TableChange, &[ReversibleChange]),
     rename: Option<AlterAction>,
 ) -> Result<UndoPlan> {
     let mut merge = Merge {
@@ -99,10 +101,20 @@ pub(super) fn plan(
     merge.revert_checks()?;
     merge.revert_foreign_keys()?;
     merge.revert_options(change.next_auto_id)?;
+    if let Some(ReversibleChange::Partitioning(partitioning)) = layout.first() {
+        let clause = partitioning.clause(table, target.job, &merge.column_names)?;
+        merge.actions.push(clause);
+    }
     // The other clauses determine whether a retained index can be used, so the indexes come last.
     merge.revert_indexes()?;
     if let Some(kind) = merge.missing_kind.filter(|_| merge.actions.is_empty()) {
         return Err(merge.cannot_undo_error(format!("its {kind} no longer exists")));
+    }
+    if layout.contains(&ReversibleChange::RowOrder) {
+        if merge.actions.is_empty() {
+            return Err(merge.cannot_undo_error("the order of the rows before ORDER BY is not recorded"));
+        }
+        merge.warn("The undo does not restore the order of the rows before ORDER BY".into());
     }
     Ok(UndoPlan {
         statement: DdlStatement::AlterTable {

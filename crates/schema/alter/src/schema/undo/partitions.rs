@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use ilmenite_catalog::{IndexId, Name, PartitionInfo, SchemaView, TableId, TableInfo};
+use ilmenite_catalog::{ColumnId, IndexId, Name, PartitionInfo, SchemaView, TableId, TableInfo};
 use serde::{Deserialize, Serialize};
 
 use super::plan::{UndoPlan, cannot_undo_error, find_table};
@@ -11,7 +11,7 @@ use super::snapshot::{Definition, TrackedObject};
 use crate::error::Result;
 use crate::ids::JobId;
 use crate::schema::partition::with_all_partitions_new;
-use crate::statement::{DdlStatement, PartitionChange};
+use crate::statement::{AlterAction, DdlStatement, NewPartitioning, PartitionChange};
 
 /// A table's partitioning before and after a job that removed no rows.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -22,6 +22,13 @@ pub struct PartitioningChange {
     after: Option<TrackedObject<Box<PartitionInfo>>>,
     /// The first id of each index whose scope the job changed, and whether the index was global.
     indexes: Vec<(IndexId, bool)>,
+}
+
+fn column_names(table: &TableInfo) -> BTreeMap<ColumnId, Name> {
+    let columns = table.public_columns();
+    columns
+        .map(|column| (column.lineage(), column.name.clone()))
+        .collect()
 }
 
 impl PartitioningChange {
@@ -43,14 +50,35 @@ impl PartitioningChange {
         }
     }
 
-    pub(super) fn plan(&self, view: &SchemaView, job: JobId) -> Result<UndoPlan> {
-        let (name, table) = find_table(view, job, self.table)?;
-        let names = table
-            .public_columns()
-            .map(|column| (column.lineage(), column.name.clone()))
-            .collect();
-        let [before, after] = [&self.before, &self.after]
-            .map(|partitioning| Some(partitioning.as_ref()?.with_column_names(&names)));
+    /// Returns the record for an ALTER TABLE with other clauses, unless it has kept the partitioning.
+    pub(super) fn for_alter(before: &TableInfo, after: &TableInfo) -> Option<Self> {
+        let [old, new] = [before, after].map(|table| table.partition.clone().map(with_all_partitions_new));
+        (old != new).then(|| PartitioningChange::new(before, after))
+    }
+
+    /// Returns the clause that restores the partitioning, for an undo that gives the columns `names`.
+    pub(super) fn clause(
+        &self,
+        table: &TableInfo,
+        job: JobId,
+        names: &BTreeMap<ColumnId, Name>,
+    ) -> Result<AlterAction> {
+        let [partition, _] = self.versions(table, job, names)?;
+        // The undo's other clauses restore the scopes of the indexes.
+        let indexes = Vec::new();
+        Ok(AlterAction::Repartition(NewPartitioning { partition, indexes }))
+    }
+
+    /// Returns the partitioning before the job, with the column names `old_names`, and the one after it. Fails if
+    /// the former cannot return.
+    fn versions(
+        &self,
+        table: &TableInfo,
+        job: JobId,
+        old_names: &BTreeMap<ColumnId, Name>,
+    ) -> Result<[Option<Box<PartitionInfo>>; 2]> {
+        let [before, after] = [(&self.before, old_names), (&self.after, &column_names(table))]
+            .map(|(partitioning, names)| Some(partitioning.as_ref()?.with_column_names(names)));
         if let Some(column) = before.as_ref().and_then(Definition::missing_column) {
             return Err(cannot_undo_error(
                 job,
@@ -64,6 +92,12 @@ impl PartitioningChange {
                 "the table's partitions have been changed since the job ran",
             ));
         }
+        Ok([before, after])
+    }
+
+    pub(super) fn plan(&self, view: &SchemaView, job: JobId) -> Result<UndoPlan> {
+        let (name, table) = find_table(view, job, self.table)?;
+        let [before, after] = self.versions(table, job, &column_names(table))?;
         let change = match before {
             None => PartitionChange::Unite,
             Some(mut old) => {

@@ -1,11 +1,13 @@
 //! The stored records from which a job is undone.
 
-use ilmenite_catalog::{CheckInfo, ColumnId, ColumnInfo, IndexId, Name, TableId};
+use ilmenite_catalog::{CheckInfo, ColumnId, ColumnInfo, IndexId, Name, TableId, TableInfo};
 use serde::{Deserialize, Serialize};
 
 use super::objects::ObjectDefinition;
 use super::partitions::{PartitionExchange, PartitioningChange};
 use super::snapshot::TableChange;
+use crate::schema::SubJob;
+use crate::schema::layout::sort_columns;
 use crate::statement::{IndexSpec, TableName};
 
 /// A change that a job made and that can be undone. Only earlier releases write the variants from `AddIndex`
@@ -13,8 +15,10 @@ use crate::statement::{IndexSpec, TableName};
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReversibleChange {
-    /// All clauses of an ALTER TABLE.
+    /// The clauses of an ALTER TABLE. `Partitioning` and `RowOrder` can follow it.
     AlterTable(Box<TableChange>),
+    /// An ORDER BY. The old order of the rows is not recorded.
+    RowOrder,
     /// The net effect of a RENAME TABLE.
     RenameTables(Vec<RenamedTable>),
     Partitioning(PartitioningChange),
@@ -52,6 +56,19 @@ pub enum ReversibleChange {
     },
     /// A CHECK constraint that was dropped together with its only column.
     DropCheck(Box<CheckInfo>),
+}
+
+impl ReversibleChange {
+    /// Returns the changes with which the `subjobs` of an ALTER TABLE have moved the rows of `before`.
+    pub fn for_layout(
+        before: &TableInfo,
+        after: &TableInfo,
+        subjobs: &[SubJob],
+    ) -> impl Iterator<Item = Self> {
+        let partitioning = PartitioningChange::for_alter(before, after).map(ReversibleChange::Partitioning);
+        let order = (!sort_columns(subjobs).is_empty()).then_some(ReversibleChange::RowOrder);
+        partitioning.into_iter().chain(order)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

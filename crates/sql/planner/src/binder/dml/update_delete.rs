@@ -305,7 +305,6 @@ pub(in crate::binder) fn bind_delete(mut binder: Binder<'_>, delete: &Delete) ->
     )?;
     check_reads(&binder, level, &sources)?;
     let plan = Box::new(DeletePlan {
-        reinserts: false,
         ignore: delete.ignore,
         leading_target,
         rows: Node::new(0.0, NodeKind::Empty),
