@@ -109,11 +109,11 @@ fn moves_rows(table: &TableInfo, after: &mut TableInfo, subjobs: &[SubJob]) -> R
     let differing = compare(table, after)?.differing;
     let mut moves = false;
     for column in partitioning_columns(&table.clone())? {
-        moves |= differing.contains(&column.name.lower);
         if let Some(new) = after.column_by_id(column.id)
-            && !(new.field_type.holds_all_of(&column.field_type) && new.field_type.tp == column.field_type.tp)
+            && differing.contains(&new.name.lower)
         {
             ilmenite_table::check_retyped_column(old, &column.field_type, new)?;
+            moves = true;
         }
     }
     let adds_key = |subjob: &SubJob| matches!(&subjob.action, AlterAction::AddIndex(spec) if spec.primary && !spec.global);

@@ -212,7 +212,8 @@ pub(super) fn conversion_expression(column: &ColumnInfo, ty: &FieldType, zone: &
     );
     let is_timestamp = |ty: &FieldType| ty.tp == TypeCode::Timestamp;
     if is_timestamp(ty) && !column.field_type.is_time() {
-        name = format!("CAST({name} AS DATETIME({}))", ty.decimal.clamp(0, 6));
+        // The assignment to the column removes excess digits, because a cast would always round them.
+        name = format!("CAST({name} AS DATETIME(6))");
     }
     let convert_tz = |what: &str, from: &str, to: &str| format!("CONVERT_TZ({what}, '{from}', '{to}')");
     // CONVERT_TZ returns NULL for the zero date, which is the same in every time zone, so fall back to the

@@ -184,7 +184,7 @@ async fn change_of_columns_and_partitions_loses_no_write_and_can_be_undone() {
     for (definition, change) in [
         (
             "(k INT PRIMARY KEY, v INT, KEY (v)) PARTITION BY KEY (k) PARTITIONS 3",
-            "MODIFY k DECIMAL(6, 1)",
+            "MODIFY k DECIMAL(6)",
         ),
         (
             "(k CHAR(4) CHARSET latin1, v INT, UNIQUE (v) GLOBAL) PARTITION BY KEY (k) PARTITIONS 3",
