@@ -8,6 +8,7 @@ mod large_transactions;
 mod locking_writers;
 mod projection;
 mod pushdown;
+mod retained_values;
 mod search_indexes;
 mod shuffle;
 mod triggers;

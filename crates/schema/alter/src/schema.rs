@@ -49,7 +49,7 @@ pub use partition::{change_partitions, repartitioned_table};
 pub use programs::{add_trigger, altered_event};
 pub use publish::publish_alter;
 pub use rebuild::{RebuiltTable, rebuilt_table};
-pub use retained_columns::{abandon_retention, begin_retention, retain_columns};
+pub use retained_columns::{abandon_retention, allow_eviction, begin_retention, retain_columns};
 pub use retention::retain_dropped_indexes;
 pub use row_keys::{begin_renumbering, change_row_keys, clusters_key, first_number, reset_row_keys};
 pub use sequence::define_sequence;
@@ -104,6 +104,7 @@ pub fn needs_validation_scan(table: &TableInfo) -> bool {
     let mut columns = table.columns.iter();
     columns.any(|column| column.changing_type.is_some() || needs_scan(column))
         || ilmenite_table::rewrites_rows(table)
+        || ilmenite_table::evictable_restores(table).next().is_some()
         || table.checks.list.iter().any(is_new)
         || table
             .foreign_keys

@@ -20,6 +20,7 @@
 //! 2. Implement a [`RowCheck`], and create it from the same state in `row_checks`.
 //! 3. Publish the constraint in `schema::publish_alter`.
 
+mod evicted_values;
 mod exchange;
 mod foreign_keys;
 mod index_parts;
@@ -80,9 +81,12 @@ fn row_checks(engine: &Backfill, meta: &BuildMeta) -> Result<Vec<Box<dyn RowChec
     Ok(checks)
 }
 
-/// Returns the checks of new types, index parts and CHECK constraints.
+/// Returns the checks of restored values, new types, index parts and CHECK constraints.
 pub(crate) fn value_checks(table: &TableInfo) -> Result<Vec<Box<dyn RowCheck>>> {
     let mut checks: Vec<Box<dyn RowCheck>> = Vec::new();
+    if let Some(evicted) = evicted_values::EvictedValuesCheck::new(table) {
+        checks.push(Box::new(evicted));
+    }
     if let Some(types) = ilmenite_table::TypeChangeValidator::for_table(table)? {
         checks.push(Box::new(new_types::NewTypesCheck::new(types)));
     }

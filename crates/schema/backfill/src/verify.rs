@@ -6,7 +6,9 @@ use ilmenite_alter::DdlError;
 use ilmenite_codec::IndexEncoder;
 use ilmenite_sort::{Duplicate, Duplicates, MAX_DUPLICATE_SAMPLES};
 use ilmenite_store::{EntryDigest, IngestConflict, KeyRange, KvBatch, ScanOptions};
-use ilmenite_table::{Projection, RangeDigest, RepartitionCopier, RowExtender, ValueCheck, rewrites_rows};
+use ilmenite_table::{
+    ExpiredValueFilter, Projection, RangeDigest, RepartitionCopier, RowExtender, ValueCheck, rewrites_rows,
+};
 use ilmenite_task::{Progress, SubtaskContext, TaskError};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -31,6 +33,8 @@ struct VerifyCheckpoint {
 enum DigestSource {
     /// The stored entries.
     Entries,
+    /// The stored copies of rows that may have expired values.
+    StoredCopies(Box<ExpiredValueFilter>),
     /// The copies that the rows should have.
     Copies(Box<RepartitionCopier>),
     /// The index entries that the rows should have.
@@ -41,7 +45,10 @@ impl DigestSource {
     fn new(meta: &BuildMeta, part: &VerifyPart) -> Result<DigestSource, DdlError> {
         let ids = &meta.index_ids;
         if part.index_id.is_some() {
-            return Ok(DigestSource::Entries);
+            let expired = ExpiredValueFilter::for_copy(&meta.table).filter(|_| meta.copies_rows());
+            return Ok(expired.map_or(DigestSource::Entries, |expired| {
+                DigestSource::StoredCopies(Box::new(expired))
+            }));
         } else if meta.copies_rows() {
             let missing = || DdlError::bug("cannot verify copied rows: the task does not copy any");
             return Ok(DigestSource::Copies(Box::new(
@@ -68,6 +75,9 @@ impl DigestSource {
     ) -> ilmenite_table::Result<Vec<EntryDigest>> {
         match self {
             DigestSource::Entries => Ok(vec![scan.digest_entries(|_, _| Ok(true), on_batch).await?]),
+            DigestSource::StoredCopies(expired) => {
+                Ok(vec![scan.digest_stored_copies(expired, on_batch).await?])
+            }
             DigestSource::Copies(copier) => Ok(vec![scan.digest_copies(copier, on_batch).await?]),
             DigestSource::Rows(extender, encoders, projection) => {
                 let table = meta.physical_id_of(&scan.range);

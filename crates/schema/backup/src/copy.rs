@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
+use crate::contents::BackupContents;
 use crate::error::{Error, Result};
 use crate::jobs::{Backups, CheckpointTimer, SubtaskThrottle, failed};
 use crate::manifest::Manifest;
@@ -128,7 +129,7 @@ struct CopySubtask<'a> {
     pace: SubtaskThrottle<'a>,
     storage: ObjectStorage,
     ts: Timestamp,
-    ranges: Vec<KeyRange>,
+    contents: BackupContents,
     writer: RunSetWriter,
     /// The approximate size in bytes of the run that is being written.
     run_bytes: u64,
@@ -144,20 +145,23 @@ struct CopySubtask<'a> {
 }
 
 impl CopySubtask<'_> {
-    /// Reports progress, applies the rate limit and checks for cancellation. Called before each batch is
-    /// processed.
+    /// Removes the values of dropped columns from the batch, reports progress, applies the rate limit and checks
+    /// for cancellation. Called before each batch is written or compared with the previous backup.
     async fn begin_batch(&mut self) -> Result<()> {
+        let read_bytes = self.batch.bytes();
+        self.contents.remove_dropped_values(&mut self.batch);
         self.progress.rows += self.batch.len() as u64;
-        self.progress.bytes += self.batch.bytes() as u64;
+        self.progress.bytes += read_bytes as u64;
         let stats = self.storage.stats();
         self.progress.object_requests = self.resumed.object_requests + stats.requests();
         self.progress.object_bytes = self.resumed.object_bytes + stats.bytes_out;
         self.context.progress(self.progress);
-        self.pace.throttle(self.batch.bytes()).await
+        self.pace.throttle(read_bytes).await
     }
 
     async fn write(&mut self, backups: &Backups, range: &KeyRange) -> Result<()> {
         let wanted = self
+            .contents
             .ranges
             .iter()
             .filter_map(|of| crate::scope::overlap(of, range));
@@ -224,7 +228,7 @@ impl CopySubtask<'_> {
 
     async fn digest(&mut self, backups: &Backups, range: &KeyRange) -> Result<EntryDigest> {
         let mut digest = EntryDigest::default();
-        let mut pairs = MultiRangeScan::new(backups.store(), self.ts, &self.ranges, range);
+        let mut pairs = MultiRangeScan::new(backups.store(), self.ts, &self.contents.ranges, range);
         while pairs.next(&mut self.batch).await? {
             self.begin_batch().await?;
             self.batch.iter().for_each(|(key, value)| digest.add(key, value));
@@ -320,7 +324,7 @@ impl CopyKind {
             context,
             pace,
             ts,
-            ranges: snapshot::ranges(backups.store(), &meta.spec.scope, ts).await?,
+            contents: snapshot::contents(backups.store(), &meta.spec.scope, ts).await?,
             writer: RunSetWriter::new(&storage, prefix, 0, options, cancel),
             storage,
             run_bytes: 0,

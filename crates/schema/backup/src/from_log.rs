@@ -12,10 +12,11 @@ use ilmenite_sort::{RunSetWriter, WriterOptions};
 use ilmenite_store::{StoreRef, Timestamp};
 use tokio_util::sync::CancellationToken;
 
+use crate::contents::BackupContents;
 use crate::error::{Error, Result};
 use crate::manifest::Manifest;
 use crate::runs::copy_ranges;
-use crate::scope::{BackupScope, key_ranges};
+use crate::scope::BackupScope;
 
 /// The size of the temporary store's cache and memtable, and the run writer's memory budget.
 const MEMORY_BYTES: u64 = 16 << 20;
@@ -60,9 +61,9 @@ async fn copy(
     let storage = ObjectStorage::local(directory)?;
     let options = WriterOptions::for_budget(MEMORY_BYTES as usize, &storage);
     let writer = RunSetWriter::new(&storage, "data".into(), 0, options, cancel);
-    let ranges = key_ranges(manifest.tables().map(|table| &table.info));
+    let contents = BackupContents::new(manifest.tables().map(|table| &table.info));
     Ok(Manifest {
-        runs: copy_ranges(store, manifest.snapshot, &ranges, writer).await?,
+        runs: copy_ranges(store, manifest.snapshot, contents, writer).await?,
         ..manifest
     })
 }

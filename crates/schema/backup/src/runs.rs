@@ -5,6 +5,7 @@ use ilmenite_sort::{DuplicatePolicy, Merge, MergeOptions, RunMeta, RunSetWriter,
 use ilmenite_store::{KeyRange, KvBatch, StoreRef, Timestamp};
 use tokio_util::sync::CancellationToken;
 
+use crate::contents::BackupContents;
 use crate::error::{Error, Result};
 use crate::snapshot::MultiRangeScan;
 
@@ -51,16 +52,17 @@ impl RunEntries {
     }
 }
 
-/// Copies the keys of `ranges` at `ts` on this node, without a task, and returns the runs.
+/// Copies `contents` as of `ts` on this node, without a task, and returns the runs.
 pub(crate) async fn copy_ranges(
     store: &StoreRef,
     ts: Timestamp,
-    ranges: &[KeyRange],
+    mut contents: BackupContents,
     mut writer: RunSetWriter,
 ) -> Result<Vec<RunMeta>> {
-    let mut pairs = MultiRangeScan::new(store, ts, ranges, &KeyRange::default());
+    let mut pairs = MultiRangeScan::new(store, ts, &contents.ranges, &KeyRange::default());
     let mut batch = KvBatch::new();
     while pairs.next(&mut batch).await? {
+        contents.remove_dropped_values(&mut batch);
         writer.write(&batch).await?;
         // Yield explicitly, because a scan of an in-process store never suspends.
         tokio::task::yield_now().await;

@@ -11,8 +11,9 @@ use ilmenite_task::{NextPage, TaskId};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::contents::BackupContents;
 use crate::error::{Error, Result};
-use crate::scope::{BackupScope, key_ranges, overlap};
+use crate::scope::{BackupScope, overlap};
 
 /// The bounds on the bytes that one subtask reads. A smaller subtask would produce needlessly small objects,
 /// and a larger one would take too long to retry.
@@ -73,8 +74,14 @@ pub(crate) async fn hold(
 
 /// Returns the sorted key ranges of the rows and index entries of the selected tables as of `ts`.
 pub(crate) async fn ranges(store: &StoreRef, scope: &BackupScope, ts: Timestamp) -> Result<Vec<KeyRange>> {
+    Ok(contents(store, scope, ts).await?.ranges)
+}
+
+pub(crate) async fn contents(store: &StoreRef, scope: &BackupScope, ts: Timestamp) -> Result<BackupContents> {
     let databases = scope.read(store, ts).await?;
-    Ok(key_ranges(databases.iter().flat_map(|(_, tables)| tables)))
+    Ok(BackupContents::new(
+        databases.iter().flat_map(|(_, tables)| tables),
+    ))
 }
 
 /// Returns the snapshot timestamp that the task has protected from garbage collection.

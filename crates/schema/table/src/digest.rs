@@ -8,10 +8,12 @@ use ilmenite_store::EntryDigest;
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Timestamp};
 
 use crate::error::Result;
+use crate::expired_values::ExpiredValueFilter;
 use crate::generated_columns::RowExtender;
 use crate::limiter::ByteRateLimiter;
 use crate::projection::Projection;
 use crate::repartition_copier::RepartitionCopier;
+use crate::snapshot_correction::is_record_key;
 
 /// A scan that computes the digest of a key range at a snapshot.
 pub struct RangeDigest<'a> {
@@ -38,6 +40,32 @@ impl RangeDigest<'_> {
                 if include(key, value)? {
                     digest.add(key, value);
                 }
+            }
+            Ok(())
+        })
+        .await?;
+        Ok(digest)
+    }
+
+    /// Returns the digest of the stored copies of rows. It disregards their expired values, because the copy may
+    /// have been made by a release that did not remove them.
+    pub async fn digest_stored_copies(
+        self,
+        expired: &mut ExpiredValueFilter,
+        mut on_batch: impl FnMut(&KvBatch) -> Result<()>,
+    ) -> Result<EntryDigest> {
+        let mut digest = EntryDigest::default();
+        self.for_each_batch(None, |batch| {
+            on_batch(batch)?;
+            for (key, value) in batch.iter() {
+                digest.add(
+                    key,
+                    if is_record_key(key) {
+                        expired.filter(value)
+                    } else {
+                        value
+                    },
+                );
             }
             Ok(())
         })

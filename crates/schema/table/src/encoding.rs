@@ -16,7 +16,9 @@ use jiff::tz::TimeZone;
 use crate::change::RowId;
 use crate::error::{Error, Result};
 use crate::generated_columns::{array_of, cell_type};
-use crate::retained::{Marker, ReplacementColumn, converted_restore_source, is_saved_from_key};
+use crate::retained::{
+    EvictionMarker, Marker, ReplacementColumn, converted_restore_source, is_saved_from_key,
+};
 use crate::terms::TermKind;
 
 /// The row handle layout of a table whose clustered primary key was a common handle and has been dropped. The
@@ -165,6 +167,8 @@ enum StoredValueSource {
     },
     /// A NULL cell that exists only in rows without a retained value.
     Marker(Box<Marker>),
+    /// A NULL cell that exists only in rows whose retained value was evicted.
+    EvictionMarker(EvictionMarker),
 }
 
 /// Returns a column id in the form in which rows store it.
@@ -261,6 +265,13 @@ impl TableCodec {
                     ..StoredColumn::new(column, StoredValueSource::Marker(Box::new(marker)))?
                 });
             }
+            if let Some(id) = retained.eviction_marker {
+                let marker = EvictionMarker::new(table, retained, id)?;
+                columns.push(StoredColumn {
+                    id: cell_id(id)?,
+                    ..StoredColumn::new(column, StoredValueSource::EvictionMarker(marker))?
+                });
+            }
         }
         columns.sort_by_key(|c| c.id);
         Ok(TableCodec { columns, hidden })
@@ -281,6 +292,12 @@ impl TableCodec {
             let position = match &column.source {
                 StoredValueSource::Position(position) => *position,
                 StoredValueSource::Marker(marker) => {
+                    if marker.marks(old, datums, zone)? {
+                        writer.null(column.id);
+                    }
+                    continue;
+                }
+                StoredValueSource::EvictionMarker(marker) => {
                     if marker.marks(old, datums, zone)? {
                         writer.null(column.id);
                     }

@@ -21,6 +21,8 @@
 //!   repartitioned. `relocation.rs` gives them another key or encoding, and `row_numbers.rs` numbers them.
 //! - `convert.rs` ([`RowConverter`]): converts rows to the storage layout of another table with the same
 //!   definition. `handle_maker.rs` computes their handles.
+//! - `retained.rs`: maintains the values that rows retain for an undo. `expired_values.rs`
+//!   ([`ExpiredValueFilter`]) removes them afterwards.
 //! - `type_change.rs`: validates values against a column's new type while the type is being changed.
 //! - `check.rs`: compares indexes with their table and computes checksums. `digest.rs`, `ranges.rs` and
 //!   `scan.rs` compute digests of key ranges in parallel, and `limiter.rs` throttles the reads.
@@ -60,6 +62,7 @@ mod digest;
 mod duplicate;
 mod encoding;
 mod error;
+mod expired_values;
 mod fulltext;
 mod generated_columns;
 mod handle_maker;
@@ -95,6 +98,7 @@ pub use encoding::{
     IndexCodec, TableCodec, handle_layout, index_layout, is_in_handle, missing_value, row_column,
 };
 pub use error::{Error, Result};
+pub use expired_values::ExpiredValueFilter;
 pub use fulltext::{fulltext_tokenizer, read_stopwords};
 pub use generated_columns::{
     ArrayElementConverter, BackConversion, CheckConstraintValidator, ExprOwner, OLD_VERSION_QUALIFIER,
@@ -112,7 +116,7 @@ pub use projection::Projection;
 pub use ranges::{SizedKeyRange, part_bytes, split_range, split_range_by_size, whole_tables};
 pub use referential_actions::{ChildAction, cascade_order, is_char, referenced_columns, without_padding};
 pub use repartition_copier::{RepartitionCopier, ranges_only_in};
-pub use retained::{DefaultFill, has_row_default, is_only_in_key, lacks_default};
+pub use retained::{DefaultFill, evictable_restores, has_row_default, is_only_in_key, lacks_default};
 pub use row_numbers::{NumberColumn, NumberReader};
 pub use scan::{live as live_scan_options, options as scan_options, stored as stored_scan_options};
 pub use snapshot_correction::{correct_snapshot, is_record_key, take_snapshot};

@@ -26,8 +26,9 @@ use ilmenite_codec::row::RowWriter;
 use ilmenite_store::{Check, Transaction};
 
 use crate::error::Result;
+use crate::expired_values::ExpiredValueFilter;
 use crate::generated_columns::{RowExtender, needs_row_scan};
-use crate::retained::is_saved_from_key;
+use crate::retained::{fit_row, is_saved_from_key};
 use crate::row_numbers::NumberColumn;
 use crate::unique_key_notes::append_note;
 
@@ -39,12 +40,13 @@ pub fn has_lockable_backfill(table: &TableInfo) -> bool {
     rewrites_rows(table) || table.row_numbering.is_some() || building_unique_indexes(table).next().is_some()
 }
 
-/// Returns whether a job is adding a stored column to the existing rows.
+/// Returns whether a job is adding a stored column to the existing rows, or erasing their expired values.
 pub fn rewrites_rows(table: &TableInfo) -> bool {
     let mut columns = table.columns.iter();
-    columns.any(|column| {
-        (column.generated.stored && needs_row_scan(table, column)) || is_saved_from_key(table, column)
-    })
+    table.lineage.erasing_columns.is_some()
+        || columns.any(|column| {
+            (column.generated.stored && needs_row_scan(table, column)) || is_saved_from_key(table, column)
+        })
 }
 
 fn building_unique_indexes(table: &TableInfo) -> impl Iterator<Item = &IndexInfo> {
@@ -97,6 +99,12 @@ async fn write_rows(
     txn.keep_in_memory();
     let numbers = NumberColumn::for_table(table)?.filter(|column| column.numbering.writers_allocate);
     let mut extender = RowExtender::for_new_columns(table)?;
+    let mut expired = ExpiredValueFilter::for_rewrite(table);
+    // An eviction would have to change the row's copy too.
+    let max_row_bytes = txn
+        .store()
+        .max_row_bytes()
+        .filter(|_| table.repartition_target.is_none());
     for (key, row) in locked {
         // Skip a locked key that has no row. The row was deleted or never existed, so there is no backfilled
         // version to protect.
@@ -115,6 +123,11 @@ async fn write_rows(
             numbers.write(&row, number, &mut RowWriter::new(), &mut numbered)?;
             row = numbered.into();
         }
+        let mut row = expired
+            .as_mut()
+            .map_or(&row[..], |expired| expired.filter(&row))
+            .to_vec();
+        fit_row(table, max_row_bytes, key.len(), &mut row)?;
         txn.put(key, row, Check::None)?;
     }
     Ok(())

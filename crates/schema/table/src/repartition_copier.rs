@@ -13,6 +13,7 @@ use ilmenite_store::{KeyRange, KvBatch};
 
 use crate::encoding::IndexCodec;
 use crate::error::{Error, Result};
+use crate::expired_values::ExpiredValueFilter;
 use crate::generated_columns::RowExtender;
 use crate::partition::StoredRowPartitioner;
 use crate::ranges::whole_tables;
@@ -28,6 +29,7 @@ pub struct RepartitionCopier {
     /// The ids of the partitions that the repartitioning leaves unchanged, sorted. Their rows are not copied,
     /// but still need entries in the new global indexes.
     unchanged_partitions: Vec<TableId>,
+    expired: Option<ExpiredValueFilter>,
     extender: RowExtender,
     /// The encoder for each index, and whether the index is global.
     encoders: Vec<(IndexEncoder, bool)>,
@@ -79,6 +81,7 @@ impl RepartitionCopier {
             return Ok(Some(RepartitionCopier {
                 row_ids: RowIdRenumbering::for_table(table, &source_ids),
                 relocator: Some(Box::new(RowRelocator::new(table, layout)?)),
+                expired: ExpiredValueFilter::for_copy(table),
                 ..RepartitionCopier::for_bulk_load(&new)?
             }));
         }
@@ -89,6 +92,7 @@ impl RepartitionCopier {
         Ok(Some(RepartitionCopier {
             row_ids: RowIdRenumbering::for_table(table, &source_ids),
             unchanged_partitions,
+            expired: ExpiredValueFilter::for_copy(table),
             ..RepartitionCopier::for_bulk_load(&new)?
         }))
     }
@@ -105,6 +109,7 @@ impl RepartitionCopier {
             row_ids: None,
             relocator: None,
             unchanged_partitions: Vec::new(),
+            expired: None,
             extender: RowExtender::for_indexes(table, &ids)?,
             encoders: encoders.collect::<Result<_>>()?,
             only_unique: false,
@@ -143,6 +148,7 @@ impl RepartitionCopier {
         handle: HandleRef<'_>,
         out: &mut KvBatch,
     ) -> Result<bool> {
+        let row = self.expired.as_mut().map_or(row, |expired| expired.filter(row));
         let relocated;
         let (handle, row) = match &mut self.relocator {
             None => (handle, row),

@@ -8,8 +8,11 @@
 //! 3. The undo of a conversion is a rewrite. Its shadow column takes the retained value of an unmarked row
 //!    (`RetainedValue`), and converts the present value of a marked row.
 //! 4. The undo of a drop evaluates the default for each marked row (`defaults`, `fill`).
+//!
+//! A row that would be too large for the store loses its longest retained values (`eviction`).
 
 mod defaults;
+mod eviction;
 mod fill;
 mod restorer;
 
@@ -26,6 +29,8 @@ use crate::error::Result;
 
 pub(crate) use defaults::RowDefaults;
 pub use defaults::{has_row_default, lacks_default};
+pub use eviction::evictable_restores;
+pub(crate) use eviction::fit_row;
 pub use fill::DefaultFill;
 pub(crate) use restorer::RowRestorer;
 
@@ -211,10 +216,38 @@ impl Marker {
     }
 }
 
+/// The rule by which writers preserve the mark of an evicted value.
+pub(crate) struct EvictionMarker {
+    id: ColumnId,
+    replacement: Option<Box<ReplacementColumn>>,
+}
+
+impl EvictionMarker {
+    pub(crate) fn new(table: &TableInfo, retained: &RetainedColumn, id: ColumnId) -> Result<Self> {
+        let replacement = ReplacementColumn::for_retained(table, retained)?;
+        Ok(EvictionMarker { id, replacement })
+    }
+
+    /// Works like `Marker::marks`. The mark ends with a change of the converted value, because the undo no longer
+    /// needs the old value then.
+    pub(crate) fn marks(
+        &self,
+        old: Option<(HandleRef<'_>, &Bytes)>,
+        new: &[Datum],
+        zone: Option<&TimeZone>,
+    ) -> Result<bool> {
+        Ok(match (old, &self.replacement) {
+            (Some((_, row)), _) if !is_marked(row, &[self.id])? => false,
+            (Some(old), Some(replacement)) => !replacement.changes(old, new, zone)?,
+            (old, _) => old.is_some(),
+        })
+    }
+}
+
 /// The reader of the exact old values for the shadow column of an undo.
 pub(crate) struct RetainedValue {
     cell: CellReader,
-    marker: Option<ColumnId>,
+    markers: Vec<ColumnId>,
     is_nullable: bool,
 }
 
@@ -223,10 +256,14 @@ impl RetainedValue {
         let Some(retained) = converted_restore_source(table, shadow) else {
             return Ok(None);
         };
-        let (cell, marker) = (CellReader::new(&retained.column)?, retained.marker);
         Ok(Some(RetainedValue {
-            cell,
-            marker,
+            cell: CellReader::new(&retained.column)?,
+            // An evicted value must fail the undo, and not the statements that write its row meanwhile.
+            markers: retained
+                .marker
+                .into_iter()
+                .chain(retained.eviction_marker)
+                .collect(),
             is_nullable: !shadow.field_type.is_not_null(),
         }))
     }
@@ -234,7 +271,7 @@ impl RetainedValue {
     /// Returns the row's old value, with a TIMESTAMP in UTC, or `None` if the row is marked or if the value
     /// is a NULL that the column no longer allows.
     pub(crate) fn read(&self, row: &Bytes) -> Result<Option<Datum>> {
-        match is_marked(row, self.marker.as_slice())? {
+        match is_marked(row, &self.markers)? {
             true => Ok(None),
             false => {
                 Ok(Some(self.cell.read(row, None)?).filter(|old| self.is_nullable || *old != Datum::Null))

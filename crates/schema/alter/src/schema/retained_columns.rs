@@ -20,6 +20,7 @@ fn new_retained_column(column: &ColumnInfo, job: JobId) -> RetainedColumn {
         is_converted: false,
         is_pending: false,
         marker: None,
+        eviction_marker: None,
         restored_as: None,
     }
 }
@@ -91,8 +92,9 @@ fn is_reversible(old: &FieldType, new: &FieldType) -> bool {
     same == *old
 }
 
-/// Removes the announced columns of a job that rolls back or cannot be undone.
+/// Removes the announced columns of a job that rolls back or cannot be undone, and ends an unpublished rebuild.
 pub fn abandon_retention(table: &mut TableInfo) {
+    table.lineage.erasing_columns = None;
     table.kept_columns.retain(|retained| !retained.is_pending);
 }
 
@@ -138,6 +140,19 @@ pub fn retain_columns(
             marker,
             ..new_retained_column(column, job)
         });
+    }
+}
+
+/// Lets writers evict the long values that `job` has just retained, for a store that limits the size of a row.
+/// Shorter types fit the store's reserve, and their undo needs no scan.
+pub fn allow_eviction(table: &mut TableInfo, job: JobId) {
+    for at in 0..table.kept_columns.len() {
+        let retained = &table.kept_columns[at];
+        let ty = &retained.column.field_type;
+        let is_long = matches!(ty.tp, TypeCode::MediumBlob | TypeCode::LongBlob | TypeCode::Json);
+        if retained.job == job && (is_long || ty.is_geometry()) {
+            table.kept_columns[at].eviction_marker = Some(new_marker(table));
+        }
     }
 }
 

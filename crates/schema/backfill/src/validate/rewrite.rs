@@ -1,4 +1,4 @@
-//! Rewrites existing rows to add the stored columns that they lack.
+//! Rewrites existing rows to add the stored columns that they lack, and to remove their expired values.
 //!
 //! Rewritten rows are ingested *at the timestamp of the snapshot from which they were read*. Any later write
 //! has a newer MVCC version and already contains the new columns. Ingesting the same rows again changes
@@ -8,7 +8,7 @@
 use ilmenite_alter::Result;
 use ilmenite_boxed_async::boxed_async;
 use ilmenite_store::KvBatch;
-use ilmenite_table::RowExtender;
+use ilmenite_table::{ExpiredValueFilter, RowExtender};
 use ilmenite_task::TaskError;
 
 use super::{RowCheck, StoredRowBatch, Violation};
@@ -16,22 +16,24 @@ use crate::meta::BuildMeta;
 
 pub(super) struct RowRewriter {
     extender: RowExtender,
+    expired: Option<ExpiredValueFilter>,
     /// The rewritten form of the rows in the last batch that changed.
     pub written: KvBatch,
     extended: Vec<u8>,
 }
 
 impl RowRewriter {
-    /// Returns `None` if the rows need no new columns.
+    /// Returns `None` if the rows need no change.
     pub(super) fn new(meta: &BuildMeta) -> Result<Option<Self>> {
         let extender = RowExtender::for_new_columns(&meta.table)?;
-        Ok(
-            (!extender.is_empty() && !meta.only_foreign_keys).then(|| RowRewriter {
-                extender,
-                written: KvBatch::new(),
-                extended: Vec::new(),
-            }),
-        )
+        let expired = ExpiredValueFilter::for_rewrite(&meta.table);
+        let changes_rows = !extender.is_empty() || expired.is_some();
+        Ok((changes_rows && !meta.only_foreign_keys).then(|| RowRewriter {
+            extender,
+            expired,
+            written: KvBatch::new(),
+            extended: Vec::new(),
+        }))
     }
 
     /// Replaces the changed rows in `rows`, the last checked batch, with their rewritten form.
@@ -69,8 +71,15 @@ impl RowCheck for RowRewriter {
                 .extender
                 .extend_shared(&row, rows.handle(at)?, &mut self.extended)
             {
-                Ok(extended) if extended == row => {}
-                Ok(extended) => self.written.push(rows.key(at), extended),
+                Ok(extended) => {
+                    let new = self
+                        .expired
+                        .as_mut()
+                        .map_or(extended, |expired| expired.filter(extended));
+                    if new != row {
+                        self.written.push(rows.key(at), new);
+                    }
+                }
                 Err(error) => {
                     return Violation::from_expression_error(at, error, self.extender.failed_column())
                         .map(Some);

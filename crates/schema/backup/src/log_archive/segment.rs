@@ -19,10 +19,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{ArchiveHead, DIRECTORY, FORMAT, LogArchive, Record};
+use crate::contents::BackupContents;
 use crate::document;
 use crate::error::{Error, Result};
 use crate::runs::{copy_ranges, finish_runs};
-use crate::scope::key_ranges;
 use crate::table_backup::TableBackup;
 
 pub(super) const MANIFEST_PREFIX: &str = "manifest-";
@@ -172,8 +172,8 @@ impl SegmentWriter {
         table: &TableInfo,
     ) -> Result<Vec<RunMeta>> {
         let prefix = self.name.path(&format!("copy-{}", self.changes.len()));
-        let ranges = key_ranges([table].into_iter());
-        let runs = copy_ranges(store, ts, &ranges, self.archive.run_writer(prefix)).await?;
+        let contents = BackupContents::new([table].into_iter());
+        let runs = copy_ranges(store, ts, contents, self.archive.run_writer(prefix)).await?;
         self.copied_bytes += stored_bytes(&runs);
         Ok(runs)
     }

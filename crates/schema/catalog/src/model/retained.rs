@@ -42,9 +42,22 @@ pub struct RetainedColumn {
     /// `fill` is the right value for all newer rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub marker: Option<ColumnId>,
+    /// A column id that no column has. A row with a cell under this id has lost its retained value, because the
+    /// row would otherwise have exceeded the store's size limit. Without the id, no value is evicted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub eviction_marker: Option<ColumnId>,
     /// The column that receives the values in an undo: the dropped column itself, or a shadow column.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_as: Option<ColumnId>,
+}
+
+impl RetainedColumn {
+    /// Returns the ids of the cells that rows store for this column: its values and its markers.
+    pub fn cell_ids(&self) -> impl Iterator<Item = ColumnId> {
+        [Some(self.column.id), self.marker, self.eviction_marker]
+            .into_iter()
+            .flatten()
+    }
 }
 
 /// The ids of a table's DDL jobs that can no longer be undone.
@@ -81,6 +94,37 @@ impl TableInfo {
     /// Returns the retained column whose values an undo gives, or has just given, to the column `id`.
     pub fn restored_from(&self, id: ColumnId) -> Option<&RetainedColumn> {
         self.kept_columns.iter().find(|kept| kept.restored_as == Some(id))
+    }
+
+    /// Returns the column ids that are in use. A cell under any other id up to `max_col_id` is an *expired
+    /// value*, which no statement and no undo can read.
+    pub fn used_column_ids(&self) -> BTreeSet<ColumnId> {
+        let retained = self.kept_columns.iter().flat_map(RetainedColumn::cell_ids);
+        self.columns
+            .iter()
+            .map(|column| column.id)
+            .chain(retained)
+            .collect()
+    }
+
+    /// Returns the number of column ids that are no longer in use. It never falls, because ids are not reused.
+    pub fn expired_column_count(&self) -> u64 {
+        let allocated = 1..=self.max_col_id;
+        let used = self
+            .used_column_ids()
+            .into_iter()
+            .filter(|id| allocated.contains(id));
+        (self.max_col_id.max(0) as u64).saturating_sub(used.count() as u64)
+    }
+
+    /// Returns whether the rows may hold values whose undo window has ended by `now_ms`.
+    pub fn needs_rebuild(&self, now_ms: u64) -> bool {
+        self.has_rows()
+            && (self.expired_column_count() > self.lineage.erased_columns
+                || self
+                    .kept_columns
+                    .iter()
+                    .any(|retained| retained.until_ms <= now_ms))
     }
 
     pub fn kept_index(&self, id: IndexId) -> Option<&RetainedIndex> {

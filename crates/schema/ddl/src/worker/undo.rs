@@ -2,7 +2,7 @@
 //! the undo windows of earlier jobs.
 
 use ilmenite_alter::schema::{
-    ObjectDefinition, PartitioningChange, TableChange, abandon_retention, retain_columns,
+    ObjectDefinition, PartitioningChange, TableChange, abandon_retention, allow_eviction, retain_columns,
     retain_dropped_indexes, track_identities,
 };
 use ilmenite_alter::{
@@ -108,6 +108,9 @@ impl Step<'_> {
                 (self.job.id, undo.until_ms),
                 dropped_at,
             );
+            if self.txn.store().max_row_bytes().is_some() {
+                allow_eviction(table, self.job.id);
+            }
             if !replaces {
                 retain_dropped_indexes(table, &mut self.job.subjobs, self.job.id, undo.until_ms);
             }
@@ -151,6 +154,8 @@ impl Step<'_> {
 
     /// Ends the undo windows that do not survive EXCHANGE PARTITION between `table` and the plain table `other`.
     pub(super) fn end_windows_by_exchange(&mut self, table: &mut TableInfo, other: &mut TableInfo) {
+        // Each table receives rows that its own rebuilds have not seen.
+        (table.lineage.erased_columns, other.lineage.erased_columns) = (0, 0);
         // A column loses its identity if the tables disagree about its first id.
         let mut pairs = table.columns.iter().zip(&other.columns);
         let loses_identity =

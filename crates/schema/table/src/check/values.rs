@@ -13,6 +13,7 @@ use super::domains::{DomainCheck, DomainProblem};
 use crate::duplicate::{handle_text, push_value};
 use crate::encoding::{handle_layout, is_in_handle, missing_value, row_column};
 use crate::error::{Error, Result};
+use crate::expired_values::ExpiredValueFilter;
 use crate::generated_columns::{CheckConstraintValidator, RowExtender, needs_row_scan};
 use crate::retained::is_saved_from_key;
 use crate::row_numbers::NumberColumn;
@@ -32,6 +33,8 @@ pub struct ValueCheck<'t> {
     recomputed_row: Vec<u8>,
     /// The decoders for the key columns that the job writes into the rows: one with the key, one without.
     saved_keys: Option<[RowDecoder; 2]>,
+    /// The filter that a rebuild has applied to every row.
+    expired: Option<ExpiredValueFilter>,
     /// The column whose zeros and NULLs the job has replaced with numbers.
     numbered: Option<NumberColumn>,
 }
@@ -61,6 +64,10 @@ impl<'t> ValueCheck<'t> {
     /// value computed from its source columns.
     pub fn for_rewritten_columns(table: &'t TableInfo) -> Result<Self> {
         let mut check = ValueCheck::recomputing(table, |column| needs_row_scan(table, column))?;
+        check.expired = table
+            .lineage
+            .erasing_columns
+            .and(ExpiredValueFilter::for_table(table));
         let saved = table
             .columns
             .iter()
@@ -91,6 +98,7 @@ impl<'t> ValueCheck<'t> {
             checks: None,
             recomputed_row: Vec::new(),
             saved_keys: None,
+            expired: None,
             numbered: NumberColumn::for_table(table)?,
         })
     }
@@ -100,6 +108,7 @@ impl<'t> ValueCheck<'t> {
             && self.computed.is_empty()
             && self.checks.is_none()
             && self.saved_keys.is_none()
+            && self.expired.is_none()
     }
 
     /// Validates a batch of record keys and rows. Fails with `Inconsistent` for the first invalid row.
@@ -119,6 +128,13 @@ impl<'t> ValueCheck<'t> {
 
     fn problem(&mut self, row: &[u8], handle: HandleRef<'_>) -> Result<Option<String>> {
         let cells = RowView::new(row)?;
+        if self
+            .expired
+            .as_ref()
+            .is_some_and(|expired| expired.has_expired_values(row))
+        {
+            return Ok(Some("the value of a dropped column was not erased".to_owned()));
+        }
         for (column, missing_is_null) in &self.required {
             let cell = cells.find(column.id)?;
             let is_missing = matches!(cell, Cell::Missing) && *missing_is_null;

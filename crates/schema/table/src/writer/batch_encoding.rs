@@ -12,7 +12,7 @@ use crate::batch::{EncodedBatchBuilder, EncodedRowBatch};
 use crate::change::{RowChange, WriteOptions};
 use crate::error::{Error, Result};
 use crate::generated_columns::RowExtender;
-use crate::retained::RowRestorer;
+use crate::retained::{RowRestorer, fit_row};
 
 /// The maximum encoded size of a batch of rows, in bytes. The limit exists because offsets within a batch are
 /// 32 bits wide.
@@ -27,6 +27,7 @@ pub(super) struct Encoders {
     foreign_keys: Vec<IndexEncoder>,
     extender: RowExtender,
     restorer: Option<Box<RowRestorer>>,
+    max_row_bytes: Option<usize>,
     key: Vec<u8>,
     value: Vec<u8>,
     stored: Vec<u8>,
@@ -44,6 +45,7 @@ impl TableWriter {
         stored: &[Option<Bytes>],
         partitions: &BatchPartitions,
         options: WriteOptions<'_>,
+        max_row_bytes: Option<usize>,
     ) -> Result<EncodedRowBatch> {
         let mut encoders = match self.encoders.lock().pop() {
             Some(encoders) => encoders,
@@ -62,6 +64,7 @@ impl TableWriter {
                         .collect::<Result<_>>()?,
                     extender: self.extender.clone(),
                     restorer: RowRestorer::for_table(&self.table)?,
+                    max_row_bytes,
                     ..Default::default()
                 }
             }
@@ -114,6 +117,7 @@ impl TableWriter {
             foreign_keys,
             extender,
             restorer,
+            max_row_bytes,
             key,
             value,
             stored: new_stored,
@@ -143,6 +147,7 @@ impl TableWriter {
             if let Some(restorer) = restorer {
                 restorer.complete(new.handle.as_ref(), new_stored)?;
             }
+            fit_row(&self.table, *max_row_bytes, key.len(), new_stored)?;
             builder.push(key, new_stored, true);
         } else {
             builder.push_absent();

@@ -44,7 +44,11 @@ impl TableWriter {
             txn.keep_private(KeyRange::new(start, end));
         }
         let stored = self.old_rows(txn, changes, options).await?;
-        let encode = |partitions| Ok((self.encode(changes, &stored, &partitions, options)?, partitions));
+        let max_row_bytes = txn.store().max_row_bytes();
+        let encode = |partitions| {
+            let encoded = self.encode(changes, &stored, &partitions, options, max_row_bytes)?;
+            Ok((encoded, partitions))
+        };
         let (encoded, partitions) = match self.route_rows(changes, options).and_then(encode) {
             Err(_) if changes.len() > 1 => return Ok(false),
             encoded => encoded?,
