@@ -158,7 +158,13 @@ impl TransformStage {
                         (None, &row[..])
                     }
                     None => {
-                        numbers.column.check_fit(*last, 1)?;
+                        // The error names the same row as that of the job.
+                        let column = &numbers.column;
+                        match column.is_shadow {
+                            true => column.check_fit(*last, 1)?,
+                            false => column
+                                .check_fit(column.numbering.first.saturating_sub(1), self.rows as u64)?,
+                        }
                         *last += 1;
                         numbers.column.write(row, *last, writer, &mut self.value)?;
                         (None, &self.value[..])
