@@ -7,9 +7,9 @@
 //! fit the column fails the job without failing any write. Rows that are written during that run may end up
 //! without a number. Writers then start to allocate, and the second run numbers those rows.
 //!
-//! If the column existed before, the first run follows MySQL: a row gets the number after the greatest one among
-//! the preceding rows. A range therefore turns the greatest number `n` before it into `n + unnumbered`, or into
-//! the number that it reaches from 0 if that is greater.
+//! If the column existed before, the first run follows MySQL: a row gets the number after the greatest one
+//! among the preceding rows. A range therefore turns the greatest number `n` before it into `n + unnumbered`,
+//! or into the number that it reaches from 0 if that is greater.
 
 use std::sync::Arc;
 

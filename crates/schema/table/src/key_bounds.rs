@@ -18,8 +18,8 @@ use crate::error::Result;
 /// The number of rows that `has_unnumbered_row` reads if no key starts with the column.
 const MAX_SEARCHED_ROWS: usize = 10_000;
 
-/// Returns whether a row has NULL in the numeric `column` at `ts`, or 0 if `counts_zeros` is set. Returns `None`
-/// if the answer requires a long scan.
+/// Returns whether a row has NULL in the numeric `column` at `ts`, or 0 if `counts_zeros` is set. Returns
+/// `None` if the answer requires a long scan.
 pub async fn has_unnumbered_row(
     store: &StoreRef,
     (table, column): (&TableInfo, &ColumnInfo),
@@ -65,7 +65,8 @@ pub async fn has_unnumbered_row(
     Ok(Some(false))
 }
 
-/// Returns whether a row has one of the `wanted` values, or `None` if the first `MAX_SEARCHED_ROWS` have none.
+/// Returns whether a row has one of the `wanted` values, or `None` if the first `MAX_SEARCHED_ROWS` have
+/// none.
 async fn search_rows(
     store: &StoreRef,
     (table, column): (&TableInfo, &ColumnInfo),

@@ -23,8 +23,8 @@ pub struct NumberColumn {
     max_number: u64,
     /// Whether 0 is a number, as in a column that an undo restores. Only NULL is then replaced.
     keeps_zero: bool,
-    /// Whether the column replaces an existing one that becomes AUTO_INCREMENT. Statements then supply numbers
-    /// too, as values of that column.
+    /// Whether the column replaces an existing one that becomes AUTO_INCREMENT. Statements then supply
+    /// numbers too, as values of that column.
     pub is_shadow: bool,
 }
 
@@ -110,8 +110,8 @@ impl NumberColumn {
         }))
     }
 
-    /// Returns whether a scan gives a row the number after the greatest one among the preceding rows, as MySQL
-    /// does for an existing column. Otherwise the new numbers follow those of all rows.
+    /// Returns whether a scan gives a row the number after the greatest one among the preceding rows, as
+    /// MySQL does for an existing column. Otherwise the new numbers follow those of all rows.
     pub fn fills_gaps(&self) -> bool {
         self.is_shadow && !self.numbering.writers_allocate
     }

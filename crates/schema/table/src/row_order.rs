@@ -1,8 +1,9 @@
 //! Computes handles whose key order is the order of an `ALTER TABLE … ORDER BY`.
 //!
 //! A handle consists of the sort keys of the row's columns, followed by a suffix that distinguishes rows with
-//! equal keys. It depends only on the stored row and its old key, so writers and the backfill agree on it, and
-//! the backfill's sort puts the rows in order. Once the table is published, the handle is an opaque row id.
+//! equal keys. It depends only on the stored row and its old key, so writers and the backfill agree on it,
+//! and the backfill's sort puts the rows in order. Once the table is published, the handle is an opaque row
+//! id.
 
 use bytes::Bytes;
 use ilmenite_catalog::{ColumnId, TableId, TableInfo};
@@ -18,7 +19,8 @@ use crate::generated_columns::RowExtender;
 const MAX_COLUMN_BYTES: usize = 1024;
 /// The same limit for all columns together. Every index entry contains the handle.
 const MAX_KEY_BYTES: usize = 2048;
-/// The length from which an old handle is abbreviated in the suffix, so that repeated sorts do not lengthen it.
+/// The length from which an old handle is abbreviated in the suffix, so that repeated sorts do not lengthen
+/// it.
 const MAX_SUFFIX_BYTES: usize = 48;
 
 pub(crate) struct SortedHandleMaker {
@@ -103,7 +105,8 @@ impl SortedHandleMaker {
     }
 }
 
-/// Appends a key that sorts after the key of NULL. As in MySQL, arrays and objects are sorted by their length.
+/// Appends a key that sorts after the key of NULL. As in MySQL, arrays and objects are sorted by their
+/// length.
 fn append_json_key(json: JsonRef<'_>, key: &mut Vec<u8>) {
     let mut number = |approximate: f64, exact: i128| {
         let bits = (approximate + 0.0).to_bits();

@@ -1,9 +1,9 @@
 //! Plans the copy with which an ALTER TABLE ends if it gives the rows other partitions or keys.
 //!
-//! The job first builds its columns and indexes in the old layout, like any other ALTER TABLE. It then copies the
-//! rows to the finished definition, which has a new table id and new partitions. A statement needs the copy if it
-//! has PARTITION BY, REMOVE PARTITIONING or ORDER BY, if it clusters the primary key, or if it changes a
-//! partitioned table's partitioning columns or clustered key.
+//! The job first builds its columns and indexes in the old layout, like any other ALTER TABLE. It then copies
+//! the rows to the finished definition, which has a new table id and new partitions. A statement needs the
+//! copy if it has PARTITION BY, REMOVE PARTITIONING or ORDER BY, if it clusters the primary key, or if it
+//! changes a partitioned table's partitioning columns or clustered key.
 
 use ilmenite_catalog::{ColumnInfo, Name, RepartitionTarget, SchemaState, TableInfo, TargetLayout};
 use ilmenite_error::Error;
@@ -44,7 +44,8 @@ pub(super) fn sort_columns(subjobs: &[SubJob]) -> &[(Name, bool)] {
 
 /// Returns the public columns that the table has after `actions`, for which a PARTITION BY is written.
 pub fn altered_columns(table: &TableInfo, actions: &[AlterAction]) -> Result<Vec<ColumnInfo>> {
-    // Any partitioning will do, because it only permits GLOBAL indexes and frees the old partitioning columns.
+    // Any partitioning will do, because it only permits GLOBAL indexes and frees the old partitioning
+    // columns.
     let partitioning = AlterAction::Repartition(NewPartitioning {
         partition: table.partition.clone(),
         indexes: Vec::new(),
@@ -57,8 +58,8 @@ pub fn altered_columns(table: &TableInfo, actions: &[AlterAction]) -> Result<Vec
     Ok(after.public_columns().cloned().collect())
 }
 
-/// Gives `preview` the partitioning that `actions` request, so that the other clauses are checked against it. If
-/// they request none, rejects the actions that drop or rename a partitioning column.
+/// Gives `preview` the partitioning that `actions` request, so that the other clauses are checked against it.
+/// If they request none, rejects the actions that drop or rename a partitioning column.
 pub(super) fn begin_partitioning(preview: &mut TableInfo, actions: &[AlterAction]) -> Result<()> {
     let Some(new) = requested_partitioning(actions.iter()) else {
         return check_partitioning_columns_stay(preview, actions);
@@ -100,8 +101,8 @@ fn check_partitioning_columns_stay(table: &TableInfo, actions: &[AlterAction]) -
     Ok(())
 }
 
-/// Returns whether a statement without a partitioning clause can move rows to other partitions, and checks the
-/// partitioning against the new column types.
+/// Returns whether a statement without a partitioning clause can move rows to other partitions, and checks
+/// the partitioning against the new column types.
 fn moves_rows(table: &TableInfo, after: &mut TableInfo, subjobs: &[SubJob]) -> Result<bool> {
     let Some(old) = &table.partition else {
         return Ok(false);
@@ -178,8 +179,9 @@ pub(super) fn plan_partitions(
     ));
     // The rows are copied anyway, so a table that was clustered stays clustered.
     subjobs.extend((leaves_key && !clusters_key(subjobs)).then(clustering_subjob));
-    // The copy relies on the old layout for uniqueness. A new key need not contain the old partitioning columns,
-    // and converted values can be equal across the old partitions, so its index there must be global.
+    // The copy relies on the old layout for uniqueness. A new key need not contain the old partitioning
+    // columns, and converted values can be equal across the old partitions, so its index there must be
+    // global.
     for at in 0..table.indexes.len() {
         let index = &table.indexes[at];
         if subjobs
@@ -207,8 +209,8 @@ fn set_index_scopes(table: &mut TableInfo, scopes: &[(Name, bool)]) -> Result<()
     Ok(())
 }
 
-/// Gives a finished definition the partitions and row keys of the job's copy, and returns whether the job needs
-/// a copy. New partitions have id 0.
+/// Gives a finished definition the partitions and row keys of the job's copy, and returns whether the job
+/// needs a copy. New partitions have id 0.
 pub fn apply_new_layout(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<bool> {
     let partitioning = planned_partitioning(subjobs);
     if let Some(new) = partitioning {

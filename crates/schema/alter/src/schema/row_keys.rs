@@ -4,8 +4,8 @@
 //! key, these ids can become its values without rewriting any row. In all other cases the job stores a number
 //! in each row, builds the column's indexes as usual, and copies the rows if the key is to be clustered.
 //!
-//! An existing column that becomes AUTO_INCREMENT is rewritten, and the numbers replace the zeros and NULLs in its
-//! shadow column.
+//! An existing column that becomes AUTO_INCREMENT is rewritten, and the numbers replace the zeros and NULLs
+//! in its shadow column.
 
 use ilmenite_catalog::{
     ColumnId, ColumnInfo, IndexInfo, PendingColumnRules, RowNumbering, SchemaState, TableInfo,

@@ -1,7 +1,7 @@
 //! The job steps around the two tasks that number a table's rows; see `ilmenite_backfill::numbering`.
 //!
-//! Numbering an existing column rewrites it, so a job first looks for a row that needs a number. If there is none,
-//! the job only changes the definition, and looks again under the table lock of its publish step.
+//! Numbering an existing column rewrites it, so a job first looks for a row that needs a number. If there is
+//! none, the job only changes the definition, and looks again under the table lock of its publish step.
 
 use ilmenite_alter::{AlterAction, DdlError, DdlStatement, JobWarning, Result};
 use ilmenite_backfill::meta::BuildMeta;
@@ -54,8 +54,8 @@ impl Worker {
 }
 
 impl Step<'_> {
-    /// Returns `actions` without a request to number an existing column of `table` that the job need not or must
-    /// not fulfil.
+    /// Returns `actions` without a request to number an existing column of `table` that the job need not or
+    /// must not fulfil.
     pub(super) async fn without_needless_numbering(
         &mut self,
         table: &TableInfo,

@@ -1,5 +1,5 @@
-//! Handles the existing rows' keys when an ALTER TABLE gives them another meaning, or copies the rows to other keys
-//! or partitions.
+//! Handles the existing rows' keys when an ALTER TABLE gives them another meaning, or copies the rows to
+//! other keys or partitions.
 
 use ilmenite_alter::schema::{
     SubJob, apply_new_layout, begin_renumbering, change_row_keys, copy_target, finished_table, first_number,

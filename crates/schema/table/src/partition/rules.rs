@@ -113,7 +113,8 @@ pub fn check_retyped_column(partition: &PartitionInfo, old: &FieldType, column: 
     }
 }
 
-/// Returns whether the expression passes `column` to a function for dates or times that its type does not have.
+/// Returns whether the expression passes `column` to a function for dates or times that its type does not
+/// have.
 fn lacks_needed_part(tree: &Ast, column: &ColumnInfo) -> bool {
     let is_column =
         |tree: &Ast| matches!(tree, Ast::Column(read) if read.name.to_lowercase() == column.name.lower);

@@ -8,8 +8,8 @@ use ilmenite_error::{Error, Result};
 use ilmenite_parser::{AlterAction, OnlineOptions};
 use ilmenite_session::Warnings;
 
-/// Returns the action that sorts the rows of `table`, if `clauses` have an ORDER BY. `actions` are the translated
-/// other clauses. Adds a warning instead if the ORDER BY has no effect.
+/// Returns the action that sorts the rows of `table`, if `clauses` have an ORDER BY. `actions` are the
+/// translated other clauses. Adds a warning instead if the ORDER BY has no effect.
 pub(super) fn row_order(
     table: Option<&TableInfo>,
     (clauses, actions): (&[AlterAction], &[Action]),

@@ -356,7 +356,8 @@ async fn alter(
     };
     let mut from = Query::of_values(from, Some(source));
     from.order_by = table.order;
-    // The copy must preserve existing AUTO_INCREMENT values, including 0, and must not change LAST_INSERT_ID().
+    // The copy must preserve existing AUTO_INCREMENT values, including 0, and must not change
+    // LAST_INSERT_ID().
     let (vars, last_insert_id) = (ctx.vars.clone(), ctx.last_insert_id);
     if !table.numbers_zeros {
         let mode = format!("{},NO_AUTO_VALUE_ON_ZERO", ctx.variable("sql_mode", Scope::Any)?);

@@ -68,8 +68,8 @@ pub(super) struct Merge<'a> {
     missing_kind: Option<&'static str>,
 }
 
-/// Plans the ALTER TABLE that reverts `change` and `layout`, the job's changes to the partitions and the order
-/// of the rows. `rename` is the clause that restores the table's name.
+/// Plans the ALTER TABLE that reverts `change` and `layout`, the job's changes to the partitions and the
+/// order of the rows. `rename` is the clause that restores the table's name.
 pub(super) fn plan(
     view: &SchemaView,
     target: &UndoTarget,

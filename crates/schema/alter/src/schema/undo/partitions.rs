@@ -69,8 +69,8 @@ impl PartitioningChange {
         Ok(AlterAction::Repartition(NewPartitioning { partition, indexes }))
     }
 
-    /// Returns the partitioning before the job, with the column names `old_names`, and the one after it. Fails if
-    /// the former cannot return.
+    /// Returns the partitioning before the job, with the column names `old_names`, and the one after it.
+    /// Fails if the former cannot return.
     fn versions(
         &self,
         table: &TableInfo,
