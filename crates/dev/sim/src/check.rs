@@ -17,9 +17,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::jobs::{self, finished_jobs, live_jobs};
 use crate::node::Node;
-use crate::recover;
 use crate::sim::Sim;
-use crate::table::{self, Decoder, Values};
+use crate::table::{self, Decoder, Rows, Values};
+use crate::{exchange, recover, search_indexes};
 
 /// The virtual time within which all jobs must finish after fault injection stops.
 const JOBS_END: Duration = Duration::from_secs(90);
@@ -29,9 +29,9 @@ const CANCEL_ENDS: Duration = Duration::from_secs(5);
 const CLEARED: Duration = Duration::from_secs(70);
 /// MySQL's error code for a CHECK constraint that does not exist.
 const CHECK_MISSING: u16 = 3821;
-/// The error codes caused by concurrent repartitioning: the index is invalid for the table's partitioning, or
-/// a partition or index no longer exists.
-const OF_PARTITIONS: [u16; 8] = [1176, 1214, 1503, 1505, 1507, 1508, 1735, 8200];
+/// The error codes caused by concurrent repartitioning: an index or column is invalid for the table's
+/// partitioning, or a partition or index no longer exists.
+const OF_PARTITIONS: [u16; 9] = [1176, 1178, 1214, 1503, 1505, 1507, 1508, 1735, 8200];
 
 /// Periodically checks that every readable index matches its table, and that recoverable tables still have
 /// their rows.
@@ -266,6 +266,9 @@ fn leftovers(sim: &Sim) -> Vec<String> {
     }
     left.extend(entries_of_no_partition(sim));
     left.extend(recover::leftovers(sim));
+    if sim.settings.exchanges {
+        left.extend(exchange::leftovers(sim));
+    }
     let core = sim.world.core.lock();
     if !core.holds.is_empty() {
         left.push(format!("GC holds: {:?}", core.holds));
@@ -333,7 +336,8 @@ fn entries_of_no_partition(sim: &Sim) -> Vec<String> {
     left
 }
 
-/// Checks that every row matches its last acknowledged write, or a later write whose outcome is unknown.
+/// Checks that every row matches its last acknowledged write, or a later write whose outcome is unknown. Also
+/// checks the rows' entries in SPATIAL and VECTOR indexes.
 pub fn rows_are_as_acknowledged(sim: &Sim) {
     let nodes = sim.nodes();
     for number in 0..sim.settings.tables {
@@ -343,31 +347,24 @@ pub fn rows_are_as_acknowledged(sim: &Sim) {
         else {
             return sim.violation(format!("table {number} is missing"));
         };
-        let Ok(decoder) = Decoder::new(&table) else { return };
-        let mut actual: BTreeMap<i64, Option<Values>> = BTreeMap::new();
-        let places = table
-            .physical_ids()
-            .map(|id| ilmenite_codec::key::record_range(id).0);
-        for (key, stored) in places.flat_map(|prefix| sim.world.pairs(&prefix)) {
-            let handle = ilmenite_codec::key::decode_record_handle(&key).map(|h| h.to_owned());
-            if let Ok(ilmenite_codec::Handle::Int(id)) = handle
-                && actual.insert(id, decoder.values(id, &stored)).is_some()
-            {
-                sim.violation(format!("row {id} of table {number} is in two partitions"));
-            }
+        let rows = table::rows(sim, &table, table.physical_ids());
+        search_indexes::entries_match_rows(sim, &table, &rows);
+        compare_with_oracle(sim, number, rows);
+    }
+}
+
+/// Compares rows with the writes that the oracle has recorded under `number`.
+pub(crate) fn compare_with_oracle(sim: &Sim, number: usize, mut actual: Rows) {
+    for key in sim.oracle.keys().into_iter().filter(|key| key.0 == number) {
+        let (is, possible) = (actual.remove(&key.1), sim.oracle.possible(key));
+        if !possible.contains(&is) {
+            sim.violation(format!(
+                "LOST WRITE: row {key:?} is {is:?}, not one of {possible:?}"
+            ));
         }
-        for key in sim.oracle.keys().into_iter().filter(|key| key.0 == number) {
-            let is = actual.remove(&key.1).flatten();
-            let possible = sim.oracle.possible(key);
-            if !possible.contains(&is) {
-                sim.violation(format!(
-                    "LOST WRITE: row {key:?} is {is:?}, not one of {possible:?}"
-                ));
-            }
-        }
-        if !actual.is_empty() {
-            sim.violation(format!("found rows that no client wrote: {actual:?}"));
-        }
+    }
+    if !actual.is_empty() {
+        sim.violation(format!("found rows that no client wrote: {actual:?}"));
     }
 }
 
@@ -401,6 +398,10 @@ pub fn jobs_ended_rightly(sim: &Sim) {
             other if other.code() == CHECK_MISSING => !job.is_reorg(),
             // The table was repartitioned after the client built the statement.
             other if OF_PARTITIONS.contains(&other.code()) => job.snapshot == Timestamp::ZERO,
+            other if other.code() == exchange::MISPLACED_ROW => {
+                ilmenite_base::mark("exchange found a misplaced row");
+                exchange::may_have_found_misplaced_row(sim, &job)
+            }
             other if recover::came_too_late(&job, other) => true,
             DdlError::DuplicateEntry { entry, key } => duplicate_was_there(sim, &job, entry, key),
             // Any other error is acceptable only if it comes from an injected object store fault: denied

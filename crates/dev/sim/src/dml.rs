@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use crate::exchange;
 use crate::node::Node;
 use crate::oracle::RowKey;
 use crate::sim::Sim;
@@ -109,14 +110,10 @@ async fn transaction(
     let lingers = rng.random_bool(sim.settings.dml.lingers);
     let statements = rng.random_range(1..4);
     for _ in 0..statements {
-        let number = rng.random_range(0..sim.settings.tables);
-        let Some(table) = table::pin(&node.catalog, &mut client.pins, &sim.table_name(number)) else {
+        let Some((number, table, change)) = client.next_write(rng) else {
             break;
         };
-        if client.pins.lease_was_lost() {
-            break;
-        }
-        if !client.statement(number, table, rng).await {
+        if !client.statement(number, table, change, rng).await {
             drop(client.txn.rollback().await);
             return ClientTxnOutcome::RolledBack;
         }
@@ -133,13 +130,39 @@ async fn transaction(
 }
 
 impl Client<'_> {
-    /// Executes one random write. Returns false if the transaction must roll back.
-    async fn statement(&mut self, number: usize, table: TableRef, rng: &mut StdRng) -> bool {
+    /// Pins a random table, and returns the oracle's number for its rows, its definition and a write to it.
+    /// Returns `None` if the transaction can run no further statement.
+    fn next_write(&mut self, rng: &mut StdRng) -> Option<(usize, TableRef, Change)> {
+        let (sim, me) = (self.sim, self.me);
+        let (table, number, partition) = if sim.settings.exchanges && rng.random_bool(0.5) {
+            let (table, number, partition) = exchange::pin(sim, self.node, &mut self.pins, rng)?;
+            (table, number, Some(partition))
+        } else {
+            let number = rng.random_range(0..sim.settings.tables);
+            (
+                table::pin(&self.node.catalog, &mut self.pins, &sim.table_name(number))?,
+                number,
+                None,
+            )
+        };
+        if self.pins.lease_was_lost() {
+            return None;
+        }
+        let dml = &sim.settings.dml;
+        let id = rng.random_range(0..dml.rows_each) * dml.clients as i64 + me as i64;
+        let id = partition.map_or(id, |position| 2 * id + position as i64);
+        let change = partition
+            .and_then(|_| exchange::misplaced_row_change(sim, &table, (number, me), rng))
+            .unwrap_or_else(|| random_change(sim, (number, id), rng, &self.intent.lock().writes));
+        Some((number, table, change))
+    }
+
+    /// Executes one write. Returns false if the transaction must roll back.
+    async fn statement(&mut self, number: usize, table: TableRef, change: Change, rng: &mut StdRng) -> bool {
         let (sim, node, me) = (self.sim, self.node, self.me);
         if !self.tables.contains(&table) {
             self.tables.push(table.clone());
         }
-        let change = random_change(sim, me, number, rng, &self.intent.lock().writes);
         let savepoint = self.txn.savepoint();
         let start_ts = self.txn.start_ts();
         if self.mode == TxnMode::Optimistic && table.rows_since > start_ts.0 {
@@ -149,6 +172,12 @@ impl Client<'_> {
         }
         let outcome = match table::change(&node.store, &mut self.txn, &table, &change).await {
             Ok(outcome) => outcome,
+            Err(WriteError::PendingRule(error))
+                if error.code == exchange::MISPLACED_ROW && change.id() % 2 == 1 =>
+            {
+                ilmenite_base::mark("exchange rejected a concurrent write");
+                return false;
+            }
             Err(error) => {
                 judge_error(sim, node, &error);
                 return false;
@@ -320,13 +349,11 @@ impl Client<'_> {
 
 fn random_change(
     sim: &Sim,
-    me: usize,
-    table: usize,
+    (table, id): RowKey,
     rng: &mut StdRng,
     mine: &BTreeMap<RowKey, Option<Values>>,
 ) -> Change {
     let dml = &sim.settings.dml;
-    let id = rng.random_range(0..dml.rows_each) * dml.clients as i64 + me as i64;
     let a = (!rng.random_bool(0.1)).then(|| rng.random_range(0..dml.values));
     let texts = match sim.settings.fulltext {
         true => crate::fulltext::TEXTS,

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::node::Node;
 use crate::sim::Sim;
-use crate::table;
+use crate::{exchange, search_indexes, table};
 
 /// Returns the unfinished jobs, read directly from the store.
 pub fn live_jobs(sim: &Sim) -> Vec<Job> {
@@ -105,6 +105,7 @@ async fn statement(sim: &Arc<Sim>, node: &Node, me: usize, rng: &mut StdRng) {
             .collect()
     };
     let statement = match divides {
+        _ if sim.settings.exchanges && rng.random_bool(0.5) => exchange::statement(rng),
         true => table::divide(&table, rng),
         false => table::alter(&name, actions),
     };
@@ -153,6 +154,9 @@ fn random_index(sim: &Sim, rng: &mut StdRng) -> IndexSpec {
     let name = format!("i{n}");
     if sim.settings.fulltext && rng.random_bool(0.5) {
         return crate::fulltext::random_index(&name, rng);
+    }
+    if let Some(kind) = sim.settings.search.filter(|_| rng.random_bool(0.5)) {
+        return search_indexes::index(&name, kind);
     }
     let columns: &[&str] = match rng.random_range(0..9) {
         8 => {

@@ -12,7 +12,8 @@
 //! - `node.rs` assembles a node, `task_kinds.rs` wraps its task kinds, and `sim.rs` tracks the running nodes.
 //! - `dml.rs`, `jobs.rs` and `recover.rs` are the clients, and `oracle.rs` records the outcomes that they
 //!   observed.
-//! - `fulltext.rs` adds FULLTEXT indexes to some runs, and checks their entries.
+//! - `fulltext.rs` and `search_indexes.rs` add FULLTEXT, SPATIAL or VECTOR indexes to some runs, and check their
+//!   entries. `exchange.rs` adds tables that exchange a partition.
 //! - `nemesis.rs` injects faults, and `newer_version.rs` simulates a newer Ilmenite version that shares the
 //!   store.
 //! - `check.rs` checks the invariants, and `mutation.rs` defines deliberate bugs that the checks must detect.
@@ -33,6 +34,7 @@ pub mod bucket_state;
 pub mod check;
 pub mod data_model;
 pub mod dml;
+mod exchange;
 mod fulltext;
 pub mod heap;
 pub mod jobs;
@@ -48,6 +50,7 @@ pub mod oracle;
 pub mod recover;
 pub mod run;
 pub mod scale;
+mod search_indexes;
 pub mod settings;
 pub mod sim;
 pub mod store;

@@ -139,7 +139,11 @@ fn one(arguments: &Arguments, seed: u64) -> ExitCode {
         report.lines.iter().for_each(|line| eprintln!("{line}"));
     }
     // Ignore write errors, because the output may be piped into a program that has exited.
-    let _ = writeln!(std::io::stdout(), "{report}  {took:.1?}");
+    let _ = writeln!(
+        std::io::stdout(),
+        "{report}  {took:.1?}, marks: {:?}",
+        report.marks
+    );
     let again = arguments.run(seed, Trace::No);
     if again.hash != report.hash {
         println!(

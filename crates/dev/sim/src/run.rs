@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ilmenite_alter::{JobRequest, JobSettings};
+use ilmenite_alter::{CreateTable, DdlStatement, JobRequest, JobSettings};
 use ilmenite_base::SimulatedEnvironment;
 use ilmenite_catalog::NodeRole;
 use ilmenite_store::{Transaction, TxnMode};
@@ -17,12 +17,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::log::Log;
 use crate::mutation::Mutation;
+use crate::node::Node;
 use crate::settings::Settings;
 use crate::sim::Sim;
 use crate::store_state::{BEGIN_MS, GC_LIFE};
-use crate::table::{self, Change};
+use crate::table::{self, Change, Values};
 use crate::world::World;
-use crate::{check, dml, jobs, nemesis, recover};
+use crate::{check, dml, exchange, jobs, nemesis, recover, search_indexes};
 
 /// The result of one simulation.
 #[derive(Debug, Clone)]
@@ -174,6 +175,9 @@ pub async fn verdict(sim: &Arc<Sim>) {
     check::nothing_is_left(sim).await;
     check::rows_are_as_acknowledged(sim);
     recover::rows_are_kept(sim);
+    if sim.settings.exchanges {
+        exchange::rows_have_moved(sim);
+    }
     check::indexes_equal_tables(sim).await;
     crate::fulltext::entries_match_rows(sim);
     check::jobs_ended_rightly(sim);
@@ -190,52 +194,67 @@ pub async fn setup(sim: &Arc<Sim>, rng: &mut StdRng) {
     let nodes = sim.nodes();
     let node = &nodes[0];
     for number in 0..sim.settings.tables {
-        let request = JobRequest {
-            query: String::new(),
-            statement: table::create_table(&sim.table_name(number), sim.settings.divided),
-            settings: JobSettings::default(),
-        };
-        let created = node.ddl.run(request, &CancellationToken::new()).await;
-        if let Err(error) = created {
-            sim.violation(format!("the table could not be created: {error}"));
-            return;
-        }
-        first_rows(sim, number, rng).await;
+        let name = sim.table_name(number);
+        let mut definition = table::definition(&name, sim.settings.divided);
+        definition
+            .table
+            .columns
+            .extend(sim.settings.search.map(search_indexes::column));
+        create(sim, node, definition).await;
+        insert(sim, node, &name, number, first_rows(sim, rng)).await;
+    }
+    if sim.settings.exchanges {
+        exchange::setup(sim, node).await;
     }
     let mut core = sim.world.core.lock();
     core.region_bytes = sim.settings.region_bytes;
     nemesis::split_regions(&mut core, sim.settings.boundaries, rng);
 }
 
-async fn first_rows(sim: &Sim, number: usize, rng: &mut StdRng) {
-    let nodes = sim.nodes();
-    let node = &nodes[0];
-    let Some(table) = table::find(&node.catalog, &sim.table_name(number)) else {
+pub(crate) async fn create(sim: &Sim, node: &Node, definition: CreateTable) {
+    let request = JobRequest {
+        query: String::new(),
+        statement: DdlStatement::CreateTable(Box::new(definition)),
+        settings: JobSettings::default(),
+    };
+    if let Err(error) = node.ddl.run(request, &CancellationToken::new()).await {
+        sim.violation(format!("the table could not be created: {error}"));
+    }
+}
+
+fn first_rows(sim: &Sim, rng: &mut StdRng) -> Vec<(i64, Values)> {
+    let dml = &sim.settings.dml;
+    let row = |n: i64| {
+        // Clients modify the rows with small IDs. The rows with large IDs never change.
+        let id = if n % 2 == 0 { n } else { 1_000_000 + n };
+        let a = (!rng.random_bool(0.1)).then(|| {
+            if dml.values > 1000 {
+                n * 1000
+            } else {
+                rng.random_range(0..dml.values * 50)
+            }
+        });
+        (id, (a, ["x", "y", "zz"][rng.random_range(0..3)].to_owned()))
+    };
+    (0..sim.settings.rows_first).map(row).collect()
+}
+
+/// Inserts initial rows into the table `name`, and records them in the oracle under `number`.
+pub(crate) async fn insert(sim: &Sim, node: &Node, name: &str, number: usize, rows: Vec<(i64, Values)>) {
+    let Some(table) = table::find(&node.catalog, name) else {
         return sim.violation("the table is missing after it was created".into());
     };
-    let dml = &sim.settings.dml;
-    let first: Vec<i64> = (0..sim.settings.rows_first).collect();
-    for chunk in first.chunks(100) {
+    for chunk in rows.chunks(100) {
         let Ok(mut txn) = Transaction::begin(&sim.truth, TxnMode::Pessimistic).await else {
             return;
         };
         let mut writes = std::collections::BTreeMap::new();
-        for &n in chunk {
-            // Clients modify the rows with small IDs. The rows with large IDs never change.
-            let id = if n % 2 == 0 { n } else { 1_000_000 + n };
-            let a = (!rng.random_bool(0.1)).then(|| {
-                if dml.values > 1000 {
-                    n * 1000
-                } else {
-                    rng.random_range(0..dml.values * 50)
-                }
-            });
-            let values = (a, ["x", "y", "zz"][rng.random_range(0..3)].to_owned());
-            let change = Change::Insert(id, values.clone());
+        for (id, values) in chunk {
+            let change = Change::Insert(*id, values.clone());
             if let Err(error) = table::change(&sim.truth, &mut txn, &table, &change).await {
                 return sim.violation(format!("the initial rows could not be written: {error}"));
             }
-            writes.insert((number, id), Some(values));
+            writes.insert((number, *id), Some(values.clone()));
         }
         match txn.commit(Default::default()).await {
             Ok(_) => sim.oracle.acknowledged(&writes),

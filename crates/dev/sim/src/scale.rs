@@ -44,6 +44,7 @@ const NODE: NodeSettings = NodeSettings {
         checkpoint_interval: None,
         max_fan_in: None,
         range_bytes: None,
+        blocks_during_training: true,
     },
     mutation: None,
 };

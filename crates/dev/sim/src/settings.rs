@@ -47,6 +47,12 @@ pub struct DmlSettings {
     pub lingers: f64,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SearchKind {
+    Spatial,
+    Vector,
+}
+
 #[derive(Debug, Clone, Copy)]
 pub struct Settings {
     pub seed: u64,
@@ -60,6 +66,10 @@ pub struct Settings {
     pub divided: bool,
     /// Whether rows have several words, and half of the new indexes are FULLTEXT indexes.
     pub fulltext: bool,
+    /// The kind of half of the other new indexes. The tables then have a column for such indexes.
+    pub search: Option<SearchKind>,
+    /// Whether the clients also write further tables, and exchange them with a partition.
+    pub exchanges: bool,
     /// The initial number of rows in each table.
     pub rows_first: i64,
     pub dml: DmlSettings,
@@ -164,6 +174,13 @@ impl Settings {
             tables: rng.random_range(1..=2),
             divided: seed % 4 == 3,
             fulltext: seed % 4 != 3 && seed % 5 == 3,
+            search: match seed % 13 {
+                // A partitioned table cannot have a geometry column.
+                6 if seed % 4 != 3 => Some(SearchKind::Spatial),
+                9 => Some(SearchKind::Vector),
+                _ => None,
+            },
+            exchanges: matches!(seed % 13, 6 | 10),
             rows_first: [0, 3, 40, 300][rng.random_range(0..4)],
             dml: DmlSettings {
                 clients,
@@ -195,7 +212,12 @@ impl Settings {
             max_fan_in: [None, Some(4)][rng.random_range(0..2)],
             range_bytes: [None, Some(1500)][rng.random_range(0..2)],
             checkpoint_interval: [None, Some(Duration::from_millis(2))][rng.random_range(0..2)],
+            blocks_during_training: true,
         };
+        // A VECTOR index is trained only on 1,000 vectors or more.
+        if settings.search == Some(SearchKind::Vector) && settings.rows_first >= 40 {
+            (settings.tables, settings.rows_first) = (1, 1200);
+        }
         // Derive these faults from the seed's value instead of drawing them from the RNG, so that seeds
         // without these faults keep their behaviour.
         settings.enabled_faults.garbled_rows = !quiet && seed % 5 == 4;

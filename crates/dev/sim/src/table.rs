@@ -1,6 +1,7 @@
 //! Defines the simulated tables and their schema changes. Also pins, locks and writes the tables in the same
 //! way as a SQL session.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,9 +13,9 @@ use ilmenite_catalog::{
     Catalog, CheckInfo, ColumnId, ColumnInfo, Name, PartitionDefinition, PartitionInfo, PartitionKind,
     PinOutcome, SchemaState, TableId, TableInfo, TableRef, TransactionPins,
 };
-use ilmenite_codec::key::record_key;
+use ilmenite_codec::key::{decode_record_handle, record_key, record_prefix};
 use ilmenite_codec::row::Cell;
-use ilmenite_codec::{Handle, RowDecoder, RowView};
+use ilmenite_codec::{Handle, HandleRef, RowDecoder, RowView};
 use ilmenite_expr::{EvalContext, StatementFacts};
 use ilmenite_store::{StoreRef, Transaction, TxnMode};
 use ilmenite_table::{
@@ -24,11 +25,15 @@ use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 use rand::Rng;
 use rand::rngs::StdRng;
 
+use crate::sim::Sim;
+
 /// The lock wait timeout.
 const LOCK_WAIT: Duration = Duration::from_secs(4);
 
 /// The values of a row's nullable column `a` and of its column `b`.
 pub type Values = (Option<i64>, String);
+
+pub(crate) type Rows = BTreeMap<i64, Values>;
 
 /// A write to one row, identified by its integer primary key.
 #[derive(Debug, Clone)]
@@ -115,12 +120,12 @@ fn retype(table: &TableInfo) -> Option<AlterAction> {
     })
 }
 
-/// Builds the partitioning `PARTITION BY HASH (a) PARTITIONS count`.
-fn hash(count: u64) -> PartitionInfo {
+/// Builds the partitioning `PARTITION BY HASH (column) PARTITIONS count`.
+pub(crate) fn hash(column: &str, count: u64) -> PartitionInfo {
     let names = (0..count).map(|number| format!("p{number}"));
     PartitionInfo {
         kind: PartitionKind::Hash,
-        expression: "`a`".into(),
+        expression: format!("`{column}`"),
         columns: Vec::new(),
         enable: true,
         is_empty_columns: false,
@@ -142,7 +147,7 @@ pub fn divide(table: &TableInfo, rng: &mut StdRng) -> DdlStatement {
             // partitioning column `a`.
             let unique = table.indexes.iter().filter(|index| index.unique);
             indexes.extend(unique.map(|index| (index.name.clone(), true)));
-            PartitionChange::Divide(Box::new(hash(rng.random_range(1..4))))
+            PartitionChange::Divide(Box::new(hash("a", rng.random_range(1..4))))
         }
         Some(partition) => match rng.random_range(0..6) {
             0 => PartitionChange::Unite,
@@ -162,10 +167,15 @@ pub fn divide(table: &TableInfo, rng: &mut StdRng) -> DdlStatement {
     }
 }
 
-/// Builds the CREATE TABLE statement for the columns `id INT PRIMARY KEY`, `a INT`, `b VARCHAR(20) NOT NULL`
+/// Builds the statement that creates the table of `definition`.
+pub fn create_table(name: &str, divided: bool) -> DdlStatement {
+    DdlStatement::CreateTable(Box::new(definition(name, divided)))
+}
+
+/// Defines a table with the columns `id INT PRIMARY KEY`, `a INT`, `b VARCHAR(20) NOT NULL`
 /// and `s VARCHAR(20) NOT NULL AS (CONCAT(b, '!')) STORED`. If `divided` is set, the table is
 /// hash-partitioned by `a`.
-pub fn create_table(name: &str, divided: bool) -> DdlStatement {
+pub(crate) fn definition(name: &str, divided: bool) -> CreateTable {
     let int = FieldType {
         flen: 11,
         ..FieldType::new(TypeCode::Long)
@@ -180,7 +190,7 @@ pub fn create_table(name: &str, divided: bool) -> DdlStatement {
         ColumnInfo::new("b", varchar),
         computed,
     ];
-    DdlStatement::CreateTable(Box::new(CreateTable {
+    CreateTable {
         schema: Name::new("test"),
         table: TableInfo {
             id: 0,
@@ -211,7 +221,7 @@ pub fn create_table(name: &str, divided: bool) -> DdlStatement {
             checks: Default::default(),
             view: None,
             sequence: None,
-            partition: divided.then(|| Box::new(hash(3))),
+            partition: divided.then(|| Box::new(hash("a", 3))),
             repartition_target: None,
             row_numbering: None,
             exchange_rule: None,
@@ -230,16 +240,14 @@ pub fn create_table(name: &str, divided: bool) -> DdlStatement {
         foreign_keys: Vec::new(),
         clustered: divided.then_some(false),
         if_not_exists: false,
-    }))
+    }
 }
 
 /// Builds the statement of `create_table` for a table with `count` partitions.
 pub fn create_partitioned_table(name: &str, count: u64) -> DdlStatement {
-    let mut statement = create_table(name, true);
-    if let DdlStatement::CreateTable(create) = &mut statement {
-        create.table.partition = Some(Box::new(hash(count)));
-    }
-    statement
+    let mut create = definition(name, true);
+    create.table.partition = Some(Box::new(hash("a", count)));
+    DdlStatement::CreateTable(Box::new(create))
 }
 
 /// Builds an index definition. Each element of `columns` has the form `column`, `column(n)` or `=expression`.
@@ -283,10 +291,10 @@ pub fn alter(table: &str, actions: Vec<AlterAction>) -> DdlStatement {
     }
 }
 
-/// Builds an ADD INDEX action. The index is global if the table is partitioned.
+/// Builds an ADD INDEX action. The index is global if the table is partitioned, unless it is a VECTOR index.
 pub fn index_on(table: &TableInfo, index: IndexSpec) -> AlterAction {
     AlterAction::AddIndex(IndexSpec {
-        global: table.partition.is_some(),
+        global: table.partition.is_some() && index.vector.is_none(),
         ..index
     })
 }
@@ -319,9 +327,9 @@ pub async fn change(
                 Datum::Int(change.id()),
                 a.map_or(Datum::Null, Datum::Int),
                 Datum::text(b),
-                // A placeholder for the generated column `s`.
-                Datum::Null,
             ];
+            // Add placeholders for the generated columns.
+            datums.resize(table.public_columns().count(), Datum::Null);
             writer.complete(None, &mut datums)?;
             let strict = StatementFacts {
                 writes: true,
@@ -371,6 +379,28 @@ pub fn pin(catalog: &Catalog, pins: &mut TransactionPins, name: &str) -> Option<
             PinOutcome::Locked | PinOutcome::Deadlocked => return None,
         }
     }
+}
+
+/// Reads the rows under the given ids of the table or of its partitions, directly from the store.
+pub(crate) fn rows(sim: &Sim, table: &TableRef, physical_ids: impl IntoIterator<Item = TableId>) -> Rows {
+    let (decoder, mut rows) = (Decoder::new(table).ok(), Rows::new());
+    for (key, stored) in physical_ids
+        .into_iter()
+        .flat_map(|id| sim.world.pairs(&record_prefix(id)))
+    {
+        let row = match (decode_record_handle(&key), &decoder) {
+            (Ok(HandleRef::Int(id)), Some(decoder)) => Some(id).zip(decoder.values(id, &stored)),
+            _ => None,
+        };
+        match row {
+            Some((id, _)) if rows.contains_key(&id) => {
+                sim.violation(format!("row {id} of table {} is in two partitions", table.name))
+            }
+            Some(row) => rows.extend([row]),
+            None => sim.violation(format!("cannot decode the row {key:?} of table {}", table.name)),
+        }
+    }
+    rows
 }
 
 /// Decodes rows for one version of a table's definition.

@@ -59,6 +59,9 @@ pub struct BackfillTuning {
     pub max_fan_in: Option<u64>,
     /// The size of merge and ingest subtasks, in bytes.
     pub range_bytes: Option<u64>,
+    /// Whether the caller's thread blocks while a VECTOR index is trained. A simulation needs that, because its
+    /// virtual time would otherwise advance for as long as the training really takes.
+    pub blocks_during_training: bool,
 }
 
 pub type OpenStorage =

@@ -108,10 +108,14 @@ impl Backfill {
             });
             drop((sender.send(model.map(ModelRef::new)), memory));
         };
-        std::thread::Builder::new()
+        let thread = std::thread::Builder::new()
             .name("vector-training".into())
             .spawn(work)
             .map_err(|error| DdlError::permanent(format!("cannot start the training thread: {error}")))?;
+        if self.tuning().blocks_during_training {
+            // The receiver reports a panic.
+            drop(thread.join());
+        }
         let model = cancel
             .run_until_cancelled(receiver)
             .await

@@ -39,22 +39,17 @@ fn run(seeds: std::ops::Range<u64>, time: Duration) -> u64 {
 /// are in `scenarios.rs`.
 #[test]
 fn fixed_seeds_pass() {
-    // In the fast tier, `new_seeds_pass` runs seed 1.
-    let seeds = by_tier(2..6, 0..40);
-    let count = seeds.end - seeds.start;
-    assert_eq!(run(seeds, Duration::from_secs(600)), count);
+    // In the fast tier, `new_seeds_pass` runs seed 1, and the test of determinism runs seeds 3 and 4.
+    for seeds in by_tier([2..3, 5..6], [0..20, 20..40]) {
+        let count = seeds.end - seeds.start;
+        assert_eq!(run(seeds, Duration::from_secs(600)), count);
+    }
 }
 
 /// Guards against an insert that waits for a lock skipping its unique keys, because its hidden row id is in use.
 #[test]
 fn seed_with_a_reused_row_id_passes() {
-    const MARK: &str = "waiting insert finds its row id in use";
-    let report = run_seed(47, None, Trace::No);
-    assert!(report.passed(), "{report}");
-    assert!(
-        report.marks.contains(MARK),
-        "the seed is stale; find another with: ilmenite-sim --seeds 0..1000 --mark '{MARK}'"
-    );
+    assert_reaches(&[47], &["waiting insert finds its row id in use"]);
 }
 
 /// The seeds that `fixed_seeds_pass` runs in the fast tier have no FULLTEXT indexes.
@@ -62,6 +57,44 @@ fn seed_with_a_reused_row_id_passes() {
 fn seed_with_fulltext_indexes_passes() {
     assert!(ilmenite_sim::settings::Settings::of(8, None).fulltext);
     run(8..9, Duration::from_secs(600));
+}
+
+#[test]
+fn seeds_exchange_partitions_with_and_without_a_copy() {
+    let marks = [
+        "exchange swapped ids",
+        "exchange copied rows",
+        "exchange rejected a concurrent write",
+    ];
+    assert_reaches(&[19, 62, 23, 58, 6, 10, 36, 45], &marks);
+}
+
+#[test]
+fn seeds_build_a_spatial_index() {
+    assert_reaches(
+        &[136, 201, 32, 97, 110, 149, 162, 188],
+        &["SPATIAL index checked"],
+    );
+}
+
+#[test]
+fn seeds_train_a_vector_index() {
+    assert_reaches(&[191, 139, 165, 178, 87, 100], &["trained VECTOR index checked"]);
+}
+
+/// Runs the seeds in order until they have reached all marks. Each must pass. The first seed should suffice, and
+/// the others take over when a change to the code gives it another course.
+fn assert_reaches(seeds: &[u64], marks: &[&str]) {
+    let mut missing = marks.to_vec();
+    for seed in seeds {
+        let report = run_seed(*seed, None, Trace::No);
+        assert!(report.passed(), "{report}");
+        missing.retain(|mark| !report.marks.contains(mark));
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("no seed reaches {missing:?}; find another with: ilmenite-sim --seeds 0..1000 --mark NAME");
 }
 
 /// Runs consecutive seeds from the seed of the test run, which is new on each run of the long tier.
@@ -73,11 +106,13 @@ fn new_seeds_pass() {
 
 #[test]
 fn same_seed_produces_the_same_events() {
-    let mut hashes = vec![run_seed(4, None, Trace::No).hash];
-    for seed in by_tier(vec![3], vec![3, 7, 11]) {
+    let other = run_seed(4, None, Trace::No);
+    assert!(other.passed(), "{other}");
+    let mut hashes = vec![other.hash];
+    for seed in by_tier(vec![3], vec![3, 7, 11, 19, 191]) {
         let (one, two) = (run_seed(seed, None, Trace::No), run_seed(seed, None, Trace::Keep));
         assert_eq!((one.hash, one.events), (two.hash, two.events), "seed {seed}");
-        assert!(one.events > 1000);
+        assert!(one.passed() && one.events > 1000, "{one}");
         assert!(!hashes.contains(&one.hash), "seed {seed}");
         hashes.push(one.hash);
     }
