@@ -321,9 +321,11 @@ impl Node {
         let table = self.table(name);
         let columns: Vec<_> = table.public_columns().map(|c| row_column(c).unwrap()).collect();
         let decoder = RowDecoder::new(&columns, &handle_layout(&table).unwrap()).unwrap();
-        let (start, end) = ilmenite_codec::key::record_range(table.id);
-        let mut rows = Vec::new();
-        for (key, value) in self.scan(KeyRange::new(start, end)).await {
+        let (mut pairs, mut rows) = (Vec::new(), Vec::new());
+        for (start, end) in Vec::from_iter(table.physical_ids().map(ilmenite_codec::key::record_range)) {
+            pairs.extend(self.scan(KeyRange::new(start, end)).await);
+        }
+        for (key, value) in pairs {
             let handle = ilmenite_codec::key::decode_record_handle(&key)
                 .unwrap()
                 .to_owned();

@@ -13,8 +13,10 @@
 
 mod cell;
 mod changes;
+mod exchange;
 mod fixture;
 mod run;
+mod search_indexes;
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
@@ -73,6 +75,12 @@ async fn random_sample_of_the_failpoint_matrix_passes() {
             let counts = matrix.counts(by_tier(Scenario::few(), Scenario::all())).await;
             let drawn = sample(cells(&counts, 1, &mut rng), &mut rng);
             let drawn = by_tier(one_per_scenario(&drawn), drawn);
+            for kind in Kind::ALL {
+                assert!(
+                    drawn.iter().any(|cell| cell.scenario.kind == *kind),
+                    "no cell runs {kind:?}"
+                );
+            }
             found.chain(drawn).collect()
         }
     };

@@ -100,9 +100,10 @@ axis! {
         Unique = "unique",
         /// Adds a FULLTEXT index, while concurrent writes change the frequencies of words.
         Fulltext = "fulltext",
-Spatial = "spatial",
-/// Adds a VECTOR index, which is trained unless the table is empty.
-Vector = "vector",
+        /// Adds a SPATIAL index, while concurrent writes change the geometries.
+        Spatial = "spatial",
+        /// Adds a VECTOR index, which is trained unless the table is empty.
+        Vector = "vector",
         /// Adds a unique index on a column with a duplicate value, which fails with error 1062.
         Duplicate = "duplicate",
         /// Adds a unique index and cancels the job during the build, in addition to the action injected at
@@ -121,6 +122,10 @@ Vector = "vector",
         Renumbered = "renumbered",
         /// Drops the primary key, and copies the rows to a new clustered key on the same column.
         Reclustered = "reclustered",
+        /// Exchanges the table with a partition that has the same storage layout, after a validating scan.
+        Exchanged = "exchanged",
+        /// Exchanges the table with a partition that has no clustered key, which copies the rows of both.
+        ExchangedByCopy = "exchanged-by-copy",
         /// Adds a self-referencing foreign key, which every row satisfies by referencing itself.
         Referring = "referring",
         /// Undoes a DROP INDEX while the dropped index is still retained.
@@ -149,6 +154,10 @@ impl Kind {
     /// main table `t`.
     pub(crate) fn is_of_whole_table(self) -> bool {
         matches!(self, Kind::Dropped | Kind::Emptied) || self.brings_table_back()
+    }
+
+    pub(crate) fn is_exchange(self) -> bool {
+        matches!(self, Kind::Exchanged | Kind::ExchangedByCopy)
     }
 
     pub(crate) fn brings_table_back(self) -> bool {

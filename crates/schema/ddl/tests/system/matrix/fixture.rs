@@ -19,13 +19,14 @@ use tokio::task::JoinHandle;
 
 use super::cell::{Counts, Kind, Scenario, Size, points};
 use super::changes::{computed, fulltext, referring, renumbered, searched_column};
+use super::{exchange, search_indexes};
 use crate::common::*;
 
 /// The ids of the rows that concurrent DML changes. Rows with lower ids are never modified.
-const CHANGED: std::ops::Range<i64> = 10..60;
+pub(super) const CHANGED: std::ops::Range<i64> = 10..60;
 
 /// The declared length of the column `b`.
-const WIDTH: i32 = 700;
+pub(super) const WIDTH: i32 = 700;
 
 /// The key prefix of the sweep records, which list the locations where a finished task may still leave
 /// objects.
@@ -49,6 +50,8 @@ pub(crate) struct MatrixFixture {
     /// Whether the current test case's job removes an index from the main table `t`, instead of adding
     /// something to it.
     withdraws: bool,
+    /// The rows from before the job, if the current test case exchanges a partition.
+    exchange: Option<exchange::RowsBefore>,
 }
 
 impl MatrixFixture {
@@ -64,6 +67,7 @@ impl MatrixFixture {
             last_job: 0,
             whole: None,
             withdraws: false,
+            exchange: None,
         };
         world.last_job = world.newest_job().await;
         world
@@ -107,6 +111,8 @@ impl MatrixFixture {
                     .await;
             }
             node.alter("t", vec![searched_column(kind)]).await.unwrap();
+        } else if kind.is_exchange() {
+            self.exchange = Some(exchange::prepare(node, kind).await);
         } else if kind.is_of_whole_table() {
             let mut new = plain("r");
             new.indexes.push(key("i", &["a"]));
@@ -210,16 +216,25 @@ impl MatrixFixture {
             .collect()
     }
 
-    /// Restores the fixture to its state before the test case.
+    /// Checks the tables and indexes that only some test cases have, and restores the fixture to its state before the test case.
     pub(crate) async fn clear(&mut self) {
         if let Some((id, kind)) = self.whole.take() {
             self.clear_whole(id, kind).await;
         }
         self.withdraws = false;
+        let exchange = self.exchange.take();
         let node = self.node();
         let mut actions = Vec::new();
         let table = node.table("t");
-        if table.handle_column().is_none_or(|key| key.id != 1) || table.column("g").is_some() {
+        search_indexes::check(node, &table).await;
+        if let Some(before) = &exchange {
+            before.check(node).await;
+            node.run(drop_table(exchange::PARTITIONED)).await.unwrap();
+        }
+        if exchange.is_some()
+            || table.handle_column().is_none_or(|key| key.id != 1)
+            || table.column("g").is_some()
+        {
             node.run(drop_table("t")).await.unwrap();
             fill(node, self.size).await;
         } else if self.is_altered() {
@@ -279,6 +294,9 @@ impl MatrixFixture {
     pub(crate) fn is_altered(&self) -> bool {
         if let Some((id, kind)) = self.whole {
             return self.is_there(id, kind) == kind.brings_table_back();
+        }
+        if let Some(before) = &self.exchange {
+            return before.is_exchanged(self.node());
         }
         let table = self.node().table("t");
         if self.withdraws {
@@ -427,6 +445,7 @@ pub(crate) async fn request(node: &Node, directory: &Path, scenario: Scenario) -
                 ..of_whole(statement)
             };
         }
+        Kind::Exchanged | Kind::ExchangedByCopy => Vec::new(),
         Kind::Plain => vec![add(key("i", &["b", "a"]))],
         Kind::Unique | Kind::Cancelled | Kind::Postponed => vec![add(unique("i", &["b", "id"]))],
         Kind::Duplicate => vec![add(unique("i", &["b"]))],
@@ -470,7 +489,10 @@ pub(crate) async fn request(node: &Node, directory: &Path, scenario: Scenario) -
         std::fs::create_dir_all(&bucket).unwrap();
         settings.cloud_storage_uri = format!("file://{}", bucket.display());
     }
-    let statement: DdlStatement = alter("t", actions);
+    let statement = match scenario.kind.is_exchange() {
+        true => exchange::statement(),
+        false => alter("t", actions),
+    };
     JobRequest {
         query: String::new(),
         statement,
