@@ -40,7 +40,8 @@ pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<Ta
         .filter_map(|new| Some((public_predecessor(before, new)?, new)))
         .collect();
     let numbered = before.row_numbering.map(|numbering| numbering.column);
-    let differing = differing_columns(&pairs, numbered);
+    let gets_new_values = |id| numbered == Some(id) || before.restored_from(id).is_some();
+    let differing = differing_columns(&pairs, &gets_new_values);
     let read = &names_read(before)? | &names_read(after)?;
     let leaves_key = leaves_clustered_key(before, after);
     let handle = handle_layout(before)?;
@@ -72,8 +73,7 @@ pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<Ta
         changes.push(ColumnDiff {
             needs_validation,
             needs_shadow: rewrites
-                || numbered == Some(old.id)
-                || before.restored_from(old.id).is_some()
+                || gets_new_values(old.id)
                 || changes_key_prefix(before, after, old)
                 || (is_indexed && !new_codec.has_keys_of(&old_codec))
                 || (differs
@@ -199,15 +199,18 @@ fn names_read(table: &TableInfo) -> Result<BTreeSet<String>> {
 }
 
 /// Returns the names of the columns that may evaluate differently after the change: columns whose new type
-/// behaves differently in expressions, generated columns with a new expression or a wider type, the column
-/// `numbered`, and all columns computed from these.
-fn differing_columns(pairs: &[(&ColumnInfo, &ColumnInfo)], numbered: Option<ColumnId>) -> BTreeSet<String> {
+/// behaves differently in expressions, generated columns with a new expression or a wider type, columns whose
+/// values the job numbers or restores, and all columns computed from these.
+fn differing_columns(
+    pairs: &[(&ColumnInfo, &ColumnInfo)],
+    gets_new_values: &dyn Fn(ColumnId) -> bool,
+) -> BTreeSet<String> {
     let mut differing = BTreeSet::new();
     loop {
         let previous_count = differing.len();
         for (old, new) in pairs {
             let differs = !evaluates_alike(&old.field_type, &new.field_type)
-                || numbered == Some(old.id)
+                || gets_new_values(old.id)
                 || (new.is_generated() && old.generated.expression != new.generated.expression)
                 || (new.is_generated() && accepts_more_values(&old.field_type, &new.field_type))
                 || (new.is_generated() && old.field_type.rounds_differently(&new.field_type))
