@@ -43,6 +43,8 @@ pub(super) fn depends_on_definition(error: &Error) -> bool {
     [
         code::unknown_column,
         code::invalid_default,
+        code::blob_cant_have_default,
+        code::wrong_usage,
         code::primary_cant_have_null,
         code::not_partitioned,
     ]
