@@ -1,8 +1,10 @@
 //! Runs random histories of operations on one table: schema changes, overlapping transactions, dumps,
-//! backups, undo and partition exchange. After every step, the table's definition and rows are compared with
-//! those on a reference server.
+//! backups, queued statements, undo and partition exchange. After every step, the table's definition and rows
+//! are compared with those on a reference server.
 
 mod known_differences;
+mod queue;
+mod refusals;
 mod server_pair;
 pub(crate) mod statements;
 mod steps;
@@ -45,12 +47,13 @@ pub struct HistorySettings {
 #[derive(Default)]
 struct HistoryStats {
     statements: usize,
-    explained: BTreeMap<&'static str, usize>,
+    /// How often each known difference applied, and each rare kind of step was reached.
+    counts: BTreeMap<String, usize>,
     differences: Vec<String>,
 }
 
-/// Runs the histories, prints a summary, and returns a report with all statements for each unexplained
-/// difference.
+/// Runs the histories, and prints a summary. Also prints and returns a report with all statements for each
+/// unexplained difference.
 pub async fn histories(settings: HistorySettings) -> Result<Vec<String>, String> {
     let program = &settings.server;
     let reference = match &settings.mysqld {
@@ -87,8 +90,8 @@ pub async fn histories(settings: HistorySettings) -> Result<Vec<String>, String>
         tally.statements,
         tally.differences.len()
     );
-    for (reason, count) in tally.explained {
-        println!("{count:>8} explained: {reason}");
+    for (what, count) in tally.counts {
+        println!("{count:>8} {what}");
     }
     Ok(tally.differences)
 }
@@ -105,9 +108,16 @@ async fn run_one(
     let database = format!("history_{seed}");
     let greeting = vec![
         format!("SET NAMES utf8mb4, time_zone = '{zone}'"),
-        format!("CREATE DATABASE IF NOT EXISTS {database} COLLATE utf8mb4_0900_ai_ci"),
         format!("USE {database}"),
     ];
+    // The database is not created in the greeting, because a new connection would then wait for the queued jobs.
+    for place in [&nodes[0], reference] {
+        let create = format!("CREATE DATABASE IF NOT EXISTS {database} COLLATE utf8mb4_0900_ai_ci");
+        Client::new(place.clone())
+            .with_patience(PATIENCE)
+            .run(&create)
+            .await;
+    }
     let connect = |place: &ServerEndpoint| {
         let mut client = Client::new(place.clone()).with_patience(PATIENCE);
         client.greet(greeting.clone());
@@ -117,11 +127,12 @@ async fn run_one(
         ours: connect(&nodes[0]),
         reference: connect(reference),
         log: vec![format!("{};", greeting[0])],
-        refusals: Vec::new(),
+        counts: BTreeMap::new(),
     };
     let mut history = History {
         pair,
         other: connect(&nodes[1]),
+        connect: &|nth| connect(&nodes[nth % 2]),
         generator,
         backups,
     };
@@ -135,12 +146,14 @@ async fn run_one(
     tally.statements += pair.log.len();
     match result {
         Ok(()) => {}
-        Err(HistoryStopReason::Explained(reason)) => pair.refusals.push(reason),
-        Err(HistoryStopReason::Difference(what)) => tally
-            .differences
-            .push(format!("{}\nseed {seed}: {what}\n", pair.log.join("\n"))),
+        Err(HistoryStopReason::Explained(reason)) => pair.count(&format!("explained: {reason}"), 1),
+        Err(HistoryStopReason::Difference(what)) => {
+            let report = format!("{}\nseed {seed}: {what}\n", pair.log.join("\n"));
+            println!("{report}");
+            tally.differences.push(report);
+        }
     }
-    for reason in pair.refusals {
-        *tally.explained.entry(reason).or_default() += 1;
+    for (what, count) in pair.counts {
+        *tally.counts.entry(what).or_default() += count;
     }
 }

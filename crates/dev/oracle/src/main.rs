@@ -177,15 +177,13 @@ fn seeded_run(settings: Settings) -> ilmenite_oracle::SeededRunSettings {
 
 async fn histories(settings: Settings, count: u64) -> Result<Vec<String>, String> {
     let first = settings.seeds[0];
-    let found = ilmenite_oracle::histories(HistorySettings {
+    ilmenite_oracle::histories(HistorySettings {
         server: settings.server,
         store: settings.store,
         mysqld: settings.peer,
         seeds: first..first.saturating_add(count),
     })
-    .await?;
-    found.iter().for_each(|report| println!("\n{report}"));
-    Ok(found)
+    .await
 }
 
 async fn undo_histories(

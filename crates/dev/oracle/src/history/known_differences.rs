@@ -3,88 +3,95 @@
 
 use super::server_pair::succeeded;
 use super::table_definition::{Column, ParsedTableDefinition};
-use crate::client::Outcome;
-
-/// Returns an explanation if the error `code` means that Ilmenite rejects the statement by design. The
-/// reference server then skips the statement, and the table must be unchanged.
-pub(super) fn our_refusal(code: u16) -> Option<&'static str> {
-    match code {
-        1235 | 8200 => Some("Ilmenite does not support the change"),
-        _ => None,
-    }
-}
+use crate::client::{Client, Outcome};
 
 /// Returns an explanation if a known difference makes a statement succeed on only one server. The test
 /// sequence then ends, because the tables have diverged. `table` is Ilmenite's table definition after the
 /// statement.
-pub(super) fn different_outcome(
+pub(super) async fn different_outcome(
     sql: &str,
     table: &ParsedTableDefinition,
-    ours: &Outcome,
-    theirs: &Outcome,
+    (ours, theirs): (&Outcome, &Outcome),
+    reference: &mut Client,
 ) -> Option<&'static str> {
-    let Outcome::Error { code, text } = (if succeeded(ours) { theirs } else { ours }) else {
-        return None;
-    };
-    if *code == 3819 && succeeded(ours) && sql.starts_with("ALTER") && !sql.contains("CHECK") {
-        return Some(REVALIDATES);
-    }
-    if [1832, 1846].contains(code) && succeeded(ours) && table.has_foreign_key {
-        return Some("MySQL cannot change or rename a foreign key's column while it copies the table");
-    }
-    if [1048, 1138, 1265].contains(code) && sql.contains("timestamp NOT NULL") && !succeeded(ours) {
-        return Some("MySQL replaces NULL with the current time when a TIMESTAMP becomes NOT NULL");
-    }
-    if !MISFITS.contains(code) {
-        return None;
-    }
-    let is_named = |column: &&Column| text.contains(&format!("olumn '{}'", column.name));
-    let named = table.columns.iter().find(is_named);
-    let is_only_virtual =
-        |column: &Column| column.definition.contains("VIRTUAL") && !table.is_indexed(column);
-    let is_changed = |column: &Column| sql.split([' ', '(', ')', ',']).any(|word| word == column.name);
-    let is_defined = |column: &Column| {
-        ["ADD", "MODIFY"]
-            .iter()
-            .any(|verb| sql.contains(&format!("{verb} {} ", column.name)))
-    };
-    let has_generated = table.columns.iter().any(Column::is_generated);
-    match named {
-        Some(column) if sql.starts_with("UPDATE") && column.is_generated() => Some(RECOMPUTES),
-        Some(column) if sql.starts_with("REPLACE") && is_only_virtual(column) && succeeded(ours) => {
-            Some(RECOMPUTES)
+    match (ours, theirs) {
+        (Outcome::Error { code, text }, _) => only_ours_fails(sql, table, *code, text),
+        (_, Outcome::Error { code: 1067, text }) if has_position_as_default(sql, table, text) => {
+            Some("Ilmenite accepts a member's position as the default of an ENUM or SET column")
         }
-        None if sql.starts_with("UPDATE") && has_generated && *code == 1292 && succeeded(ours) => {
-            Some(RECOMPUTES)
+        (_, Outcome::Error { code, text }) if sql.starts_with("ALTER") => {
+            if !succeeded(&reference.run("ALTER TABLE t ALGORITHM = COPY, FORCE").await) {
+                return Some(
+                    "MySQL cannot copy the unchanged table either, because it revalidates every row",
+                );
+            }
+            only_their_alter_fails(sql, table, *code, text)
         }
-        Some(column)
-            if column.definition.contains("VIRTUAL")
-                && is_changed(column)
-                && sql.contains("INDEX")
-                && *code == 1265
-                && succeeded(theirs) =>
-        {
-            Some(
-                "Ilmenite always rejects an index on a virtual column whose value does not fit its type; \
-                 MySQL does so only sometimes",
-            )
-        }
-        None if text.contains("incorrect DOUBLE") && !sql.starts_with("ALTER") && !succeeded(ours) => Some(
-            "Ilmenite rejects a row whose CHECK or generated column converts a non-numeric string to a \
-                 number",
-        ),
-        _ if !sql.starts_with("ALTER") || !succeeded(ours) => None,
-        _ if text.contains("'0000-00-00") => Some("Ilmenite keeps a stored zero date in every sql_mode"),
-        Some(column) if is_only_virtual(column) || !is_changed(column) => Some(REVALIDATES),
-        Some(column) if column.is_generated() && !sql.contains("ADD ") => Some(REVALIDATES),
-        Some(column) if column.definition.contains("STORED") && !is_defined(column) => Some(REVALIDATES),
-        None if has_generated => Some(REVALIDATES),
         _ => None,
     }
 }
 
+/// Returns an explanation if MySQL's definition shows a bug of MySQL. No statement asks for a prefix of 1.
+pub(super) fn in_definition(their_create_table: &str) -> Option<&'static str> {
+    their_create_table.contains("`(1)").then_some(
+        "MySQL turns the key length of a SET in a single-byte character set into an index prefix",
+    )
+}
+
 /// The error codes for a value that does not fit its column.
 const MISFITS: [u16; 6] = [1048, 1264, 1265, 1292, 1366, 1406];
-const RECOMPUTES: &str =
-    "the servers differ in which UPDATEs recompute a generated value that does not fit its column";
-const REVALIDATES: &str = "MySQL revalidates all columns and constraints when it copies a table";
+
+/// Returns the column that an error about a value names.
+fn misfit_column<'a>(table: &'a ParsedTableDefinition, code: u16, text: &str) -> Option<&'a Column> {
+    let is_named = |column: &&Column| text.contains(&format!("olumn '{}'", column.name));
+    table
+        .columns
+        .iter()
+        .find(is_named)
+        .filter(|_| MISFITS.contains(&code))
+}
+
+/// Returns whether the statement gives a default of digits to the ENUM or SET column that an error names.
+fn has_position_as_default(sql: &str, table: &ParsedTableDefinition, text: &str) -> bool {
+    let name = text.split('\'').nth(1).unwrap_or_default();
+    let has_members = |definition: &str| definition.starts_with("enum(") || definition.starts_with("set(");
+    let is_listed = table
+        .columns
+        .iter()
+        .any(|column| column.name == name && has_members(&column.definition));
+    sql.split(&format!(" {name} ")).skip(1).any(|clause| {
+        let clause = clause.split(", ").next().unwrap_or_default();
+        let default = clause.split_once("DEFAULT ").map_or("", |(_, default)| default);
+        (has_members(clause) || clause.starts_with("SET DEFAULT") && is_listed)
+            && default
+                .trim_start_matches('\'')
+                .starts_with(|c: char| c.is_ascii_digit())
+    })
+}
+
+fn only_ours_fails(
+    sql: &str,
+    _table: &ParsedTableDefinition,
+    code: u16,
+    _text: &str,
+) -> Option<&'static str> {
+    if [1048, 1138, 1265].contains(&code) && sql.contains("timestamp NOT NULL") {
+        return Some("MySQL replaces NULL with the current time when a TIMESTAMP becomes NOT NULL");
+    }
+    None
+}
+
+fn only_their_alter_fails(
+    sql: &str,
+    table: &ParsedTableDefinition,
+    code: u16,
+    text: &str,
+) -> Option<&'static str> {
+    if [1832, 1846].contains(&code) && table.has_foreign_key {
+        return Some("MySQL cannot change or rename a foreign key's column while it copies the table");
+    }
+    let column = misfit_column(table, code, text)?;
+    let is_added = sql.contains(&format!("ADD {} ", column.name));
+    (is_added && column.is_virtual() && !table.is_indexed(column) && !sql.contains("WITH VALIDATION"))
+        .then_some("MySQL validates a new virtual column if another clause makes it copy the table")
+}

@@ -48,6 +48,7 @@ const TEXTS: ConvertibleTypes = ConvertibleTypes {
         "''",
         "'abcdef'",
         "'2020-01-02'",
+        "'007'",
     ],
 };
 const MEMBERS: ConvertibleTypes = ConvertibleTypes {
@@ -59,6 +60,17 @@ const MEMBERS: ConvertibleTypes = ConvertibleTypes {
         "enum('a','c')",
     ],
     values: &["'c'", "'a'", "'b'", "'a,b'"],
+};
+/// A member's text can be taken as the position of another member.
+const NUMERIC_MEMBERS: ConvertibleTypes = ConvertibleTypes {
+    types: &[
+        "enum('0','1','2')",
+        "enum('2','1')",
+        "set('1','4','2')",
+        "enum('0','1','2','3')",
+        "set('2','1')",
+    ],
+    values: &["'2'", "'1'", "'0'", "2", "'3'", "'1,2'"],
 };
 const TIMES: ConvertibleTypes = ConvertibleTypes {
     types: &["date", "datetime", "datetime(2)", "timestamp"],
@@ -73,8 +85,22 @@ const YEARS: ConvertibleTypes = ConvertibleTypes {
     types: &["year"],
     values: &["2020", "1999", "2155"],
 };
-const FAMILIES: [&ConvertibleTypes; 8] = [
-    &NUMBERS, &TEXTS, &MEMBERS, &NUMBERS, &TEXTS, &TIMES, &NUMBERS, &YEARS,
+const FAMILIES: [&ConvertibleTypes; 9] = [
+    &NUMBERS,
+    &TEXTS,
+    &MEMBERS,
+    &NUMBERS,
+    &TEXTS,
+    &TIMES,
+    &NUMBERS,
+    &YEARS,
+    &NUMERIC_MEMBERS,
+];
+/// Each character set has a collation, because the servers have different defaults.
+const CHARACTER_SETS: [&str; 3] = [
+    "latin1 COLLATE latin1_swedish_ci",
+    "utf8mb4 COLLATE utf8mb4_0900_ai_ci",
+    "utf8mb4 COLLATE utf8mb4_bin",
 ];
 
 const MAX_ID: usize = 12;
@@ -85,7 +111,16 @@ pub(crate) const PARENT: [&str; 2] = [
     "INSERT INTO parent VALUES (0), (1), (2), (3), (4), (5), (6)",
 ];
 
+/// Returns the part of an ENUM or SET definition that precedes the closing parenthesis.
+fn member_list(column: &Column) -> Option<&str> {
+    let (list, _) = column.definition.split_once(')')?;
+    (list.starts_with("enum(") || list.starts_with("set(")).then_some(list)
+}
+
 fn family_of(column: &Column) -> &'static ConvertibleTypes {
+    if member_list(column).is_some_and(|list| list.contains(|c: char| c.is_ascii_digit())) {
+        return &NUMERIC_MEMBERS;
+    }
     let name = |definition: &'static str| definition.split([' ', '(']).next().unwrap_or_default();
     let has = |family: &&ConvertibleTypes| {
         family
@@ -100,6 +135,9 @@ fn family_of(column: &Column) -> &'static ConvertibleTypes {
 fn changed_object(clause: &str) -> Option<&str> {
     if clause.contains("FOREIGN KEY") {
         return Some("the implicit index");
+    }
+    if clause.contains("CHARACTER SET") {
+        return Some("the character set");
     }
     let verbs = [
         "MODIFY ",
@@ -120,6 +158,8 @@ pub(crate) struct Generator {
     pub chance: OracleRng,
     /// The counter used to name new columns, indexes and constraints.
     names: usize,
+    /// The column that the latest clause has added, renamed or modified, with its new definition.
+    defined: Option<Column>,
 }
 
 impl Generator {
@@ -127,6 +167,7 @@ impl Generator {
         Generator {
             chance: OracleRng::new(seed),
             names: 0,
+            defined: None,
         }
     }
 
@@ -241,19 +282,100 @@ impl Generator {
 
     pub(crate) fn alter(&mut self, shape: &ParsedTableDefinition) -> String {
         if self.chance.percent(8) {
-            return format!("ALTER TABLE t {}", self.partitioning(shape));
+            let partitioning = self.partitioning(shape);
+            return match self.chance.percent(15) {
+                true if partitioning.starts_with("PARTITION BY") => {
+                    format!("ALTER TABLE t {} {partitioning}", self.primary_key(shape))
+                }
+                _ => format!("ALTER TABLE t {partitioning}"),
+            };
         }
         let count = *self.chance.pick(&[1, 1, 1, 2, 2, 3]);
         let mut clauses: Vec<String> = Vec::new();
         for _ in 0..count {
-            let clause = self.clause(shape);
+            let column = self.column(shape);
+            let clause = self.clause(shape, &column);
             // Avoid changing one object twice in a statement, because MySQL and Ilmenite differ in that case.
             let changed = changed_object(&clause);
+            if clause.matches("RENAME COLUMN").count() > 1 {
+                return format!("ALTER TABLE t {clause}");
+            }
             if changed.is_none() || clauses.iter().all(|earlier| changed_object(earlier) != changed) {
                 clauses.push(clause);
             }
         }
         format!("ALTER TABLE t {}", clauses.join(", "))
+    }
+
+    /// Generates statements to be queued together. Most of the later ones depend on a column or on the
+    /// character set that the statement before them defines.
+    pub(super) fn dependent_alters(&mut self, shape: &ParsedTableDefinition) -> Vec<String> {
+        let alter = |clause: String| format!("ALTER TABLE t {clause}");
+        // An instant change in front keeps the other jobs from starting, even if they are instant too.
+        let mut statements =
+            Vec::from_iter(self.chance.percent(60).then(|| alter("COMMENT 'queued'".into())));
+        let column = self.column(shape);
+        self.defined = None;
+        statements.push(match self.chance.below(4) {
+            0 => alter(self.character_set()),
+            1 => alter(self.modify(&column)),
+            _ => self.alter(shape),
+        });
+        for _ in 0..self.chance.between(1, 2) {
+            let follows_character_set = statements.last().is_some_and(|sql| sql.contains("CHARACTER SET"));
+            statements.push(match (self.defined.take(), self.chance.below(4)) {
+                (_, 0 | 1) if follows_character_set && shape.columns.len() < MAX_COLUMNS => {
+                    alter(format!("ADD {} {}", self.name("c"), self.definition(&TEXTS)))
+                }
+                (Some(column), 0 | 1) if !column.is_generated() => alter(self.set_default(&column)),
+                (Some(column), 2) => alter(self.clause(shape, &column)),
+                _ => self.alter(shape),
+            });
+        }
+        // A job is recognized by its statement.
+        statements.dedup();
+        statements
+    }
+
+    fn character_set(&mut self) -> String {
+        let verb = self.chance.pick(&["CONVERT TO ", "CONVERT TO ", ""]);
+        format!("{verb}CHARACTER SET {}", self.chance.pick(&CHARACTER_SETS))
+    }
+
+    /// Generates a change to a column's definition, and the statement that restores the present definition.
+    pub(super) fn up_and_down_migration(&mut self, shape: &ParsedTableDefinition) -> [String; 2] {
+        let column = self.column(shape);
+        [self.modified(&column), column.definition]
+            .map(|definition| format!("ALTER TABLE t MODIFY {} {definition}", column.name))
+    }
+
+    /// Records a column's new definition, and returns it with the column's name.
+    fn define(&mut self, name: String, definition: String) -> String {
+        let sql = format!("{name} {definition}");
+        self.defined = Some(Column { name, definition });
+        sql
+    }
+
+    fn set_default(&mut self, column: &Column) -> String {
+        format!("ALTER {} SET DEFAULT {}", column.name, self.value(column))
+    }
+
+    fn modify(&mut self, column: &Column) -> String {
+        let definition = self.modified(column);
+        format!("MODIFY {}", self.define(column.name.clone(), definition))
+    }
+
+    /// Changes the type of a virtual column or of a column that it reads, or else of `other`.
+    fn modify_near_virtual(&mut self, shape: &ParsedTableDefinition, other: &Column) -> String {
+        let is_near = |column: &&Column| {
+            let quoted = format!("`{}`", column.name);
+            let mut virtuals = shape.columns.iter().filter(|column| column.is_virtual());
+            column.name != "id"
+                && (column.is_virtual() || virtuals.any(|reader| reader.definition.contains(&quoted)))
+        };
+        let near: Vec<&Column> = shape.columns.iter().filter(is_near).collect();
+        let column = near.get(self.chance.below(near.len())).unwrap_or(&other);
+        self.modify(column)
     }
 
     fn partitioning(&mut self, shape: &ParsedTableDefinition) -> &'static str {
@@ -266,17 +388,17 @@ impl Generator {
         }
     }
 
-    fn clause(&mut self, shape: &ParsedTableDefinition) -> String {
-        let column = self.column(shape);
+    fn clause(&mut self, shape: &ParsedTableDefinition, column: &Column) -> String {
         let name = &column.name;
         let has_room = shape.columns.len() < MAX_COLUMNS;
-        let is_number = family_of(&column).types == NUMBERS.types;
-        match self.chance.below(24) {
+        let is_number = family_of(column).types == NUMBERS.types;
+        match self.chance.below(30) {
             0..=2 if has_room => {
                 let place = self.chance.pick(&["", "", " FIRST", " AFTER id"]);
-                format!("ADD {} {}{place}", self.name("c"), self.any_definition())
+                let (name, definition) = (self.name("c"), self.any_definition());
+                format!("ADD {}{place}", self.define(name, definition))
             }
-            3 | 4 if has_room => format!("ADD {} {}", self.name("c"), self.generated(&column)),
+            3 | 4 if has_room => format!("ADD {} {}", self.name("c"), self.generated(column)),
             5 => format!("DROP COLUMN {name}"),
             6..=9 => self.add_index(shape),
             10 if !shape.indexes.is_empty() => format!("DROP INDEX {}", self.one_of(&shape.indexes)),
@@ -296,24 +418,40 @@ impl Generator {
                 let key = self.name("f");
                 format!("ADD CONSTRAINT {key} FOREIGN KEY ({name}) REFERENCES parent (id)")
             }
-            16 => {
-                let to = self.name("c");
-                let reader = match self.chance.percent(40) && is_number {
-                    true => format!(", ADD CONSTRAINT {} CHECK ({to} + 0 < 50)", self.name("k")),
-                    false => String::new(),
-                };
-                format!("RENAME COLUMN {name} TO {to}{reader}")
-            }
+            16 => self.rename(shape, column),
             17 => format!(
                 "MODIFY id {} NOT NULL{}",
-                self.chance.pick(&["int", "bigint"]),
+                self.chance.pick(&["int", "bigint", "int", "bigint unsigned"]),
                 self.chance.pick(&["", " AUTO_INCREMENT"])
             ),
             18 if !column.is_generated() && !column.definition.starts_with("text") => {
-                format!("ALTER {name} SET DEFAULT {}", self.value(&column))
+                self.set_default(column)
             }
-            _ => format!("MODIFY {name} {}", self.modified(&column)),
+            19 => self.character_set(),
+            20 | 21 if has_room => format!(
+                "ADD {} {}, WITH VALIDATION",
+                self.name("c"),
+                self.fallible_virtual(column)
+            ),
+            22..=24 => self.modify_near_virtual(shape, column),
+            _ => self.modify(column),
         }
+    }
+
+    /// Renames a column, sometimes to the name that another column gives up, and sometimes adds a CHECK on it.
+    fn rename(&mut self, shape: &ParsedTableDefinition, column: &Column) -> String {
+        let (mut to, other) = (self.name("c"), self.column(shape).name);
+        let mut clauses = Vec::new();
+        if other != column.name && self.chance.percent(15) {
+            clauses.push(format!("RENAME COLUMN {other} TO {to}"));
+            to = other;
+        }
+        clauses.push(format!("RENAME COLUMN {} TO {to}", column.name));
+        if self.chance.percent(40) && family_of(column).types == NUMBERS.types {
+            clauses.push(format!("ADD CONSTRAINT {} CHECK ({to} + 0 < 50)", self.name("k")));
+        }
+        self.define(to, column.definition.clone());
+        clauses.join(", ")
     }
 
     fn generated(&mut self, from: &Column) -> String {
@@ -331,7 +469,25 @@ impl Generator {
         )
     }
 
+    /// Returns a virtual column whose expression can fail, or exceed the column, after a type change.
+    fn fallible_virtual(&mut self, from: &Column) -> String {
+        let (family, name) = (family_of(from).types, &from.name);
+        let (ty, expression) = match self.chance.below(4) {
+            // The difference fails with error 1690 if the input becomes unsigned.
+            0 | 1 if family == NUMBERS.types => ("int", format!("{name} - 5")),
+            2 if family == NUMBERS.types => ("int", format!("{name} * 100")),
+            _ if family == TIMES.types => ("int", "id - 5".into()),
+            0 | 3 => ("varchar(4)", format!("concat({name}, id)")),
+            _ => ("tinyint", format!("char_length({name}) * 40")),
+        };
+        format!("{ty} AS ({expression}) VIRTUAL")
+    }
+
     fn modified(&mut self, column: &Column) -> String {
+        let shorter_list = member_list(column).and_then(|list| list.rsplit_once(','));
+        if let Some((kept, _)) = shorter_list.filter(|_| !column.is_generated() && self.chance.percent(30)) {
+            return format!("{kept}) NULL");
+        }
         match column.definition.split_once("GENERATED") {
             Some((_, expression)) => format!(
                 "{} GENERATED{expression}",

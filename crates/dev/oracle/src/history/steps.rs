@@ -12,12 +12,13 @@ use crate::client::{Client, Outcome};
 const STEPS: usize = 30;
 /// How long an ALTER runs before the transaction that overlaps it continues.
 const OVERLAP: Duration = Duration::from_millis(5);
-const CANNOT_UNDO: &str = "[ddl:8290]";
 
 pub(super) struct History<'a> {
     pub pair: ComparedServers,
     /// A second connection to the server under test.
     pub other: Client,
+    /// Opens a further connection to the server under test. In a cluster, the argument selects the node.
+    pub connect: &'a dyn Fn(usize) -> Client,
     pub generator: Generator,
     /// An empty directory for this history's backups.
     pub backups: &'a Path,
@@ -30,10 +31,10 @@ impl History<'_> {
         }
         // Retry until the table is created, because a random default value may not fit its column type.
         while !self.pair.on_both(&self.generator.create_table()).await? {}
-        let mut shape = self.pair.compare("t").await?;
+        let mut shape = self.pair.compare().await?;
         self.writes(&shape, 6).await?;
         for step in 0..STEPS {
-            match self.generator.chance.below(30) {
+            match self.generator.chance.below(36) {
                 0..=11 => drop(self.pair.on_both(&self.generator.alter(&shape)).await?),
                 12..=14 => self.alter_during_transaction(&shape).await?,
                 15 | 16 => self.alter_under_lock_only_transactions(&shape).await?,
@@ -42,9 +43,11 @@ impl History<'_> {
                 19 | 20 => self.change_and_undo(&shape).await?,
                 21 if !shape.has_foreign_key => self.drop_and_recover().await?,
                 22..=24 if shape.is_partitioned => self.exchange().await?,
+                25..=27 => self.queued_alters(&shape).await?,
+                28..=30 => self.down_migration_and_undo(&shape).await?,
                 _ => self.writes(&shape, 3).await?,
             }
-            shape = self.pair.compare("t").await?;
+            shape = self.pair.compare().await?;
             self.check_next_id(&shape).await?;
         }
         Ok(())
@@ -171,22 +174,49 @@ impl History<'_> {
     /// the DELETE.
     async fn change_and_undo(&mut self, shape: &ParsedTableDefinition) -> HistoryResult {
         let change = self.generator.undoable(shape);
-        let changed = self.pair.ours.run(&change).await;
-        if !succeeded(&changed) {
-            return self.pair.follow(&change, changed).await.map(drop);
+        match self.change_to_undo(&change).await? {
+            Some(job) => self.delete_and_undo(&job).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Converts a column, converts it back with a second ALTER, and undoes the first job. That must restore
+    /// the values that the conversions lost, so the reference server runs neither.
+    async fn down_migration_and_undo(&mut self, shape: &ParsedTableDefinition) -> HistoryResult {
+        let [up, down] = self.generator.up_and_down_migration(shape);
+        let Some(job) = self.change_to_undo(&up).await? else {
+            return Ok(());
+        };
+        // The converted values need not fit the old type.
+        let outcome = self.pair.ours.run(&down).await;
+        self.pair
+            .record(&format!("/* Ilmenite only */ {down}"), &outcome)?;
+        self.pair.count(
+            "reached: undos after a down migration",
+            usize::from(succeeded(&outcome)),
+        );
+        self.delete_and_undo(&job).await
+    }
+
+    /// Runs a change only on the server under test, and returns its job. If it fails, it must also fail on the
+    /// reference server.
+    async fn change_to_undo(&mut self, change: &str) -> HistoryResult<Option<String>> {
+        let outcome = self.pair.ours.run(change).await;
+        if !succeeded(&outcome) {
+            return self.pair.follow(change, outcome).await.map(|_| None);
         }
         self.pair.log.push(format!("{change}; -- Ilmenite only"));
-        self.pair.on_both(&self.generator.delete()).await?;
-        let last = "ADMIN SHOW DDL JOBS 60 WHERE DB_NAME = DATABASE()";
-        let newest = self
+        let jobs = self
             .pair
-            .on_ours(last)
-            .await?
-            .into_iter()
-            .flatten()
-            .flatten()
-            .next();
-        let job = newest.unwrap_or_default();
+            .on_ours("ADMIN SHOW DDL JOBS 60 WHERE DB_NAME = DATABASE()")
+            .await?;
+        Ok(Some(
+            jobs.into_iter().flatten().flatten().next().unwrap_or_default(),
+        ))
+    }
+
+    async fn delete_and_undo(&mut self, job: &str) -> HistoryResult {
+        self.pair.on_both(&self.generator.delete()).await?;
         let undo = format!("ADMIN UNDO DDL JOBS {job}");
         let answer: String = self
             .pair
@@ -196,12 +226,9 @@ impl History<'_> {
             .flatten()
             .flatten()
             .collect();
-        if answer.ends_with("successful") {
-            Ok(())
-        } else if answer.contains(CANNOT_UNDO) {
-            self.pair.follow(&change, changed).await.map(drop)
-        } else {
-            Err(HistoryStopReason::Difference(format!("{undo}: {answer}")))
+        match answer.ends_with("successful") {
+            true => Ok(()),
+            false => Err(HistoryStopReason::Difference(format!("{undo}: {answer}"))),
         }
     }
 
@@ -215,7 +242,7 @@ impl History<'_> {
             self.pair.reference.run("ALTER TABLE t FORCE").await;
             self.pair.on_both(EXCHANGE).await?;
             self.pair.on_ours("ADMIN CHECK TABLE x").await?;
-            self.pair.compare("t").await?;
+            self.pair.compare().await?;
             if self.generator.chance.percent(80) {
                 self.pair.on_both(EXCHANGE).await?;
             }

@@ -16,6 +16,10 @@ impl Column {
         self.definition.contains("GENERATED")
     }
 
+    pub(crate) fn is_virtual(&self) -> bool {
+        self.definition.contains("VIRTUAL")
+    }
+
     pub(crate) fn is_nullable(&self) -> bool {
         !self.definition.contains("NOT NULL")
     }
@@ -32,32 +36,57 @@ pub(crate) struct ParsedTableDefinition {
     pub has_primary_key: bool,
     pub is_partitioned: bool,
     pub has_foreign_key: bool,
-    /// The normalized definition: the columns in order, then the sorted keys and constraints, then the
-    /// partitioning.
+    /// The normalized definition: the columns in order, then the sorted keys, constraints and default
+    /// collation, then the partitioning.
     pub comparable: Vec<String>,
 }
 
-/// Text that the servers print differently for the same definition: feature comments, default character sets,
-/// and the quotes, parentheses and spaces of expressions.
+/// Text that the servers print differently for the same definition: feature comments, character sets and
+/// collations, and the quotes, parentheses and spaces of expressions.
 static NOISE: LazyLock<Regex> = LazyLock::new(|| {
-    let noise =
-        r"/\*t!.*?\*/|character set utf8mb4|collate utf8mb4_0900_ai_ci|_utf8mb4|engine = innodb|[`() ,]";
+    let noise = r"/\*t!.*?\*/|character set \w+|collate \w+|_utf8mb4|_latin1|engine = innodb|[`() ,]";
     Regex::new(noise).unwrap_or_else(|error| unreachable!("{error}"))
 });
+
+/// Returns the collation that a column definition or the table options specify, also through a character set.
+fn declared_collation(text: &str) -> Option<&str> {
+    let word_after = |keyword| {
+        text.split_once(keyword)?
+            .1
+            .get(1..)?
+            .split([' ', ',', '\n'])
+            .next()
+    };
+    match word_after("COLLATE")
+        .or(word_after("CHARACTER SET"))
+        .or(word_after("CHARSET"))?
+    {
+        "latin1" => Some("latin1_swedish_ci"),
+        name => Some(name),
+    }
+}
 
 impl ParsedTableDefinition {
     pub(crate) fn parse(create_table: &str) -> ParsedTableDefinition {
         let mut shape = ParsedTableDefinition::default();
         let plain = |line: &str| NOISE.replace_all(&line.to_lowercase(), "").into_owned();
         let (body, options) = create_table.split_once("\n)").unwrap_or((create_table, ""));
-        let mut keys = Vec::new();
+        let default_collation = declared_collation(options).unwrap_or_default();
+        let mut keys = vec![default_collation.to_owned()];
         for line in body.lines().skip(1).map(|line| line.trim().trim_end_matches(',')) {
             let mut parts = line.splitn(3, '`').map(str::to_owned);
             let [kind, name, rest] = std::array::from_fn(|_| parts.next().unwrap_or_default());
             match kind.trim() {
                 "" => {
-                    shape.comparable.push(plain(line));
                     let definition = rest.trim().to_owned();
+                    let type_name = definition.split([' ', '(']).next().unwrap_or_default();
+                    let has_collation = ["char", "text", "enum", "set"]
+                        .iter()
+                        .any(|end| type_name.ends_with(end));
+                    let inherited = if has_collation { default_collation } else { "" };
+                    shape
+                        .comparable
+                        .push(plain(line) + declared_collation(&definition).unwrap_or(inherited));
                     shape.columns.push(Column { name, definition });
                     continue;
                 }
@@ -113,4 +142,20 @@ fn normalization_keeps_only_semantic_differences() {
     assert_eq!(ours, shape("  PRIMARY KEY (`a`),\n  KEY `i` (`a`)"));
     assert_ne!(ours, shape("  PRIMARY KEY (`a`),\n  UNIQUE KEY `i` (`a`)"));
     assert_ne!(ours, shape("  PRIMARY KEY (`a`),\n  KEY `i` (`a`(3))"));
+}
+
+#[cfg(test)]
+#[test]
+fn normalization_compares_the_effective_collation() {
+    let column = |attributes: &str, options: &str| {
+        let create = format!("CREATE TABLE `t` (\n  `a` char(3) {attributes} NOT NULL\n) DEFAULT {options}");
+        ParsedTableDefinition::parse(&create).comparable.remove(0)
+    };
+    let (latin1, binary) = ("CHARSET=latin1", "CHARSET=utf8mb4 COLLATE=utf8mb4_bin");
+    assert_eq!(
+        column("", binary),
+        column("CHARACTER SET utf8mb4 COLLATE utf8mb4_bin", latin1)
+    );
+    assert_eq!(column("", latin1), column("COLLATE latin1_swedish_ci", binary));
+    assert_ne!(column("", latin1), column("", binary));
 }

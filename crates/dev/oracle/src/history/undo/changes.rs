@@ -151,6 +151,37 @@ impl Generator {
         }
     }
 
+    /// Returns a change to one column's type, and the down migration that converts the column back.
+    pub(super) fn up_and_down_migration(&mut self, schema: &Schema) -> Option<[(String, Change); 2]> {
+        const ATTEMPTS: usize = 100;
+        (0..ATTEMPTS).find_map(|_| {
+            let (sql, up) = self.change(schema);
+            let (Some(at), ["MODIFY type" | "MODIFY members"], []) = (up.table, &up.kinds[..], &up.moved[..])
+            else {
+                return None;
+            };
+            let table = &schema[at];
+            let (old, new) = table
+                .columns
+                .iter()
+                .zip(&up.after[at].columns)
+                .find(|(old, new)| old != new)?;
+            let down_sql = format!(
+                "ALTER TABLE {} CHANGE {} {}",
+                table.name,
+                new.name,
+                table.column_sql(old)
+            );
+            let down = Change {
+                id: self.id(),
+                before: up.after.clone(),
+                after: schema.clone(),
+                ..up.clone()
+            };
+            Some([(sql, up), (down_sql, down)])
+        })
+    }
+
     fn rename(&mut self, change: &mut Change) -> Option<String> {
         let mut renames = Vec::new();
         let first = self.rng.below(2);

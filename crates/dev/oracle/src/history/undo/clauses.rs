@@ -3,7 +3,7 @@
 use super::changes::{Generator, TABLE_NAMES};
 use super::rows::Change;
 use super::schema::{Column, ColumnDefault, Expression, Id, Key, KeyKind, PRIMARY, ROW_KEY, Schema, Table};
-use super::value::{COLLATIONS, DataType, Domain, INT, MEMBERS, StringKind};
+use super::value::{COLLATIONS, DataType, Domain, INT, MEMBERS, StringKind, UNSIGNED};
 
 /// The names are few, so that they are reused while an earlier holder can still return.
 const COLUMN_NAMES: [&str; 7] = ["a", "b", "c", "d", "e", "f", "g"];
@@ -59,6 +59,19 @@ impl Alter<'_> {
         change
             .kinds
             .extend((clauses.len() > 1).then_some("several clauses"));
+        // The model's rows are always valid, and a new virtual expression is validated only on request.
+        let has_new_expression = |column: &Column| {
+            let old = change.before[at].column(column.id).and_then(|old| old.generated);
+            matches!(column.generated, Some((_, "VIRTUAL"))) && column.generated != old
+        };
+        clauses.extend(
+            alter
+                .table
+                .columns
+                .iter()
+                .any(has_new_expression)
+                .then(|| "WITH VALIDATION".into()),
+        );
         (change.after[at], change.moved) = (alter.table, alter.moved);
         Some(format!(
             "ALTER TABLE {} {}",
@@ -120,7 +133,7 @@ impl Alter<'_> {
         self.touched.push(column);
         Some(Expression {
             column,
-            addend: self.generator.rng.below(3),
+            addend: *self.generator.rng.pick(&[0, 1, 2, -2, -4]),
         })
     }
 
@@ -152,6 +165,7 @@ impl Alter<'_> {
         let kind = match self.generator.rng.below(10) {
             0 => {
                 column.generated = Some((self.expression()?, "VIRTUAL"));
+                column.data_type = *self.generator.rng.pick(&[INT, UNSIGNED]);
                 "ADD COLUMN, virtual"
             }
             1 | 2 => {

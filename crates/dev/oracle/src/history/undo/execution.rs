@@ -21,12 +21,6 @@ const RACE_ERRORS: [u16; 5] = [1054, 1146, 1213, 1412, 3105];
 /// An internal error, a failed verification and a syntax error, which no invalid definition justifies.
 const FAULTS: [u16; 3] = [1105, 8223, 1064];
 
-/// Returns the documented limit of schema changes that a message names. The model does not predict these.
-pub(super) fn documented_limit(message: &str) -> Option<&'static str> {
-    const LIMITS: [&str; 1] = ["clustered primary key of a partitioned table"];
-    LIMITS.into_iter().find(|limit| message.contains(limit))
-}
-
 #[derive(Debug)]
 pub(super) struct Failure {
     pub code: u16,
@@ -161,9 +155,8 @@ impl UndoHistory<'_> {
         if let Some(failure) = &failure {
             let is_violated = ROW_ERRORS.contains(&failure.code)
                 && alternatives.iter().all(|change| violation(change).is_some());
-            let limit = documented_limit(&failure.message).filter(|_| first.undoes.is_none());
-            let reason = limit
-                .or(violation(first).filter(|_| is_violated))
+            let reason = violation(first)
+                .filter(|_| is_violated)
                 .ok_or_else(|| format!("no row justifies {failure:?}"))?;
             let what = if first.undoes.is_some() { "undo" } else { "change" };
             self.count(&format!("{what} failed: {reason}"), 1);

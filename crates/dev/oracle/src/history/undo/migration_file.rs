@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use tokio::process::Command;
 
-use super::execution::documented_limit;
 use super::schema::validate;
 use super::steps::UndoHistory;
 use crate::history::PATIENCE;
@@ -23,18 +22,7 @@ impl UndoHistory<'_> {
             statements.push((sql, change));
         }
         let text: Vec<&str> = statements.iter().map(|(sql, _)| &sql[..]).collect();
-        let mut report = self.explain(&text.join(";\n")).await?;
-        // The statements after an unsupported one were generated for a schema that will not exist.
-        let is_unsupported = |nth: &usize| {
-            report["statements"][*nth]["error"]["message"]
-                .as_str()
-                .and_then(documented_limit)
-                .is_some()
-        };
-        if let Some(last) = (0..text.len() - 1).find(is_unsupported) {
-            report = self.explain(&text[..=last].join(";\n")).await?;
-            statements.truncate(last + 1);
-        }
+        let report = self.explain(&text.join(";\n")).await?;
         self.log.push(format!(
             "-- The next {} statements were previewed as one file.",
             statements.len()

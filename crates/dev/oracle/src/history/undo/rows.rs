@@ -63,7 +63,7 @@ impl Row {
     }
 
     fn evaluate(&self, expression: Expression) -> Value {
-        Some((self.get(expression.column)?.chars().count() + expression.addend).to_string())
+        Some((self.get(expression.column)?.chars().count() as i64 + expression.addend).to_string())
     }
 
     /// Fills in the defaults of missing cells, and computes the generated columns.
@@ -112,6 +112,7 @@ impl Row {
                         column
                             .data_type
                             .convert(text, old.data_type)
+                            .filter(|_| change.undoes.is_none() || !column.data_type.takes_as_position(text))
                             .ok_or("value does not fit")
                     };
                     old_cells[&column.id].as_ref().map(convert).transpose()?
@@ -246,6 +247,13 @@ impl Contents {
                 ensure(
                     rows.values().all(|row| row.get(column.id).is_some()),
                     "NULL in a NOT NULL column",
+                )?;
+            }
+            for column in table.columns.iter().filter(|column| column.input().is_some()) {
+                let mut values = rows.values().filter_map(|row| row.get(column.id));
+                ensure(
+                    values.all(|text| column.data_type.store(text).is_some()),
+                    "computed value does not fit",
                 )?;
             }
             for key in &table.keys {

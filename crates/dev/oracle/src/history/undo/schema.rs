@@ -10,11 +10,12 @@ pub(super) type Id = usize;
 pub(super) const ROW_KEY: Id = 0;
 pub(super) const PRIMARY: Id = 1;
 
-/// The expression `CHAR_LENGTH(column) + addend`, which accepts every type and is affected by conversions.
+/// The expression `CHAR_LENGTH(column) + addend`, which accepts every type and is affected by conversions. A
+/// negative result does not fit an unsigned column.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Expression {
     pub column: Id,
-    pub addend: usize,
+    pub addend: i64,
 }
 
 #[derive(Debug, Clone, PartialEq)]

@@ -54,19 +54,22 @@ impl UndoHistory<'_> {
                 62..66 => self.import(at).await?,
                 66..68 => self.truncate_or_recover(at).await?,
                 68..74 if self.schema[at].is_partitioned() => self.exchange(at).await?,
-                _ => {
-                    for _ in 0..3 {
-                        let write = self
-                            .generator
-                            .write(&self.schema[at], &self.candidates[0].tables[at]);
-                        self.write(&write.sql(), &[write]).await?;
-                    }
-                    self.compare_rows().await?;
-                }
+                74..81 => self.down_migration_and_undo().await?,
+                _ => self.random_writes(at, 3).await?,
             }
         }
         self.check_table(0).await?;
         self.check_table(1).await
+    }
+
+    pub(super) async fn random_writes(&mut self, at: usize, count: usize) -> Result<(), String> {
+        for _ in 0..count {
+            let write = self
+                .generator
+                .write(&self.schema[at], &self.candidates[0].tables[at]);
+            self.write(&write.sql(), &[write]).await?;
+        }
+        self.compare_rows().await
     }
 
     pub(super) fn count(&self, what: &str, count: usize) {

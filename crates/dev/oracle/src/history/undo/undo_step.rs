@@ -1,8 +1,8 @@
 //! Undoes a random job, and checks the undo's status and warnings.
 
-use super::execution::documented_limit;
 use super::reversal::reverse;
 use super::rows::{Change, Contents};
+use super::schema::Column;
 use super::steps::UndoHistory;
 
 #[derive(Clone)]
@@ -52,9 +52,30 @@ impl UndoHistory<'_> {
     pub(super) async fn undo(&mut self) -> Result<(), String> {
         let allows_closed = self.generator.rng.percent(10);
         let open = (0..self.jobs.len()).filter(|at| allows_closed || self.jobs[*at].closed.is_none());
-        let Some(at) = self.generator.choose(open) else {
+        match self.generator.choose(open) {
+            Some(at) => self.undo_job(at).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Converts a column, converts it back with a second ALTER, and undoes the first job.
+    pub(super) async fn down_migration_and_undo(&mut self) -> Result<(), String> {
+        let Some(migrations) = self.generator.up_and_down_migration(&self.schema) else {
             return Ok(());
         };
+        let first_job = self.jobs.len();
+        for (sql, change) in migrations {
+            let (at, writes) = (change.table.unwrap_or_default(), self.generator.rng.below(3));
+            if self.change(&sql, change, false).await?.is_some() {
+                return Ok(());
+            }
+            self.random_writes(at, writes).await?;
+        }
+        self.count("undo: after a down migration", 1);
+        self.undo_job(first_job).await
+    }
+
+    async fn undo_job(&mut self, at: usize) -> Result<(), String> {
         let job = self.jobs[at].clone();
         let (id, is_latest) = (job.job_id, at + 1 == self.jobs.len());
         let plan =
@@ -73,12 +94,17 @@ impl UndoHistory<'_> {
                 .is_some_and(|cell| cell.as_ref().is_some_and(|cell| cell.contains(text)))
         };
         let sql = format!("ADMIN UNDO DDL JOBS {id}");
-        let limit = shown
-            .iter()
-            .flatten()
-            .find_map(|text| documented_limit(text))
-            .filter(|_| !is_latest);
-        let plan = limit.map_or(plan, Err);
+        // An undo after a down migration changes only values. The model does not know whether there were any to
+        // restore, which decides whether that undo has lost its object when the column is dropped.
+        let lacks_column = job.change.table.is_some_and(|at| {
+            let is_dropped = |column: &Column| self.schema[at].column(column.id).is_none();
+            job.change.after[at].columns.iter().any(is_dropped)
+        });
+        let changed_only_values = job.change.undoes.is_some() && job.change.before == job.change.after;
+        let plan = match changed_only_values && lacks_column && has(1, "its column no longer exists") {
+            true => Err("nothing left to undo"),
+            false => plan,
+        };
         if [has(0, "undo"), has(1, "can be undone")] != [plan.is_ok(); 2] {
             self.attempt(&sql).await?;
             return Err(format!(

@@ -5,12 +5,14 @@ use crate::rng::OracleRng;
 pub(super) type Value = Option<String>;
 
 pub(super) const COLLATIONS: [&str; 3] = ["utf8mb4_bin", "utf8mb4_general_ci", "latin1_bin"];
-const WORDS: [&str; 8] = ["a", "bb", "ccc", "dddd", "A", "BB", "long word", "я"];
-pub(super) const MEMBERS: [&[&str]; 4] = [
+const WORDS: [&str; 10] = ["a", "2", "bb", "ccc", "dddd", "1", "A", "BB", "long word", "я"];
+pub(super) const MEMBERS: [&[&str]; 6] = [
     &["a", "bb", "ccc"],
     &["a", "bb", "ccc", "dddd"],
     &["a", "bb", "ccc", "dddd", "long word"],
     &["dddd", "ccc", "bb", "a"],
+    &["a", "bb", "ccc", "2"],
+    &["a", "bb", "ccc", "2", "1"],
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -35,10 +37,11 @@ pub(super) enum StringKind {
 }
 
 pub(super) const INT: DataType = DataType::Integer("int", i32::MIN as i64, i32::MAX as i64);
+pub(super) const UNSIGNED: DataType = DataType::Integer("int unsigned", 0, u32::MAX as i64);
 const INTEGERS: [DataType; 5] = [
     INT,
     DataType::Integer("bigint", i64::MIN, i64::MAX),
-    DataType::Integer("int unsigned", 0, u32::MAX as i64),
+    UNSIGNED,
     DataType::Integer("smallint", -32768, 32767),
     DataType::Integer("tinyint", -128, 127),
 ];
@@ -134,7 +137,12 @@ impl DataType {
             DataType::String(StringKind::Bounded(_, length), _) if text.chars().count() > length => None,
             DataType::String(StringKind::Listed(name, members), _) if name == "enum" || !text.is_empty() => {
                 let key = self.comparison_key(text);
-                members.contains(&&*key).then_some(key)
+                // The numbers 1 and 2 select the same members as positions of an ENUM and as bits of a SET.
+                let numbered = ["1", "2"].iter().position(|number| *number == text);
+                members
+                    .contains(&&*key)
+                    .then_some(key)
+                    .or(numbered.map(|at| members[at].into()))
             }
             DataType::String(..) => Some(text.into()),
             DataType::Date => text.get(..10).map(Into::into),
@@ -148,6 +156,11 @@ impl DataType {
                 ))
             }
         }
+    }
+
+    /// Returns whether this type takes `text` as the position of a member, which an undo must not do.
+    pub(super) fn takes_as_position(self, text: &str) -> bool {
+        matches!(self, DataType::String(StringKind::Listed(_, members), _) if text.parse::<u8>().is_ok() && !members.contains(&text))
     }
 
     /// Converts a stored value as ALTER TABLE does.
