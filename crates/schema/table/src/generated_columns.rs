@@ -224,7 +224,7 @@ fn converts_via_string(from: &FieldType, to: &FieldType, is_shadow: bool) -> boo
         TypeCode::Double => is_shadow && (is_member || to.is_string()),
         TypeCode::NewDecimal => is_shadow && is_member,
         _ if is_shadow && to.is_string() => from.tp == TypeCode::Year || from.flags.has(FieldFlags::ZEROFILL),
-        _ => is_member && from.is_integer(),
+        _ => is_shadow && is_member && from.is_integer(),
     }
 }
 
