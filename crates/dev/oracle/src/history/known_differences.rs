@@ -31,11 +31,22 @@ pub(super) async fn different_outcome(
     }
 }
 
-/// Returns an explanation if MySQL's definition shows a bug of MySQL. No statement asks for a prefix of 1.
+/// Returns an explanation if MySQL's definition has something that no generated statement asks for.
 pub(super) fn in_definition(their_create_table: &str) -> Option<&'static str> {
-    their_create_table.contains("`(1)").then_some(
-        "MySQL turns the key length of a SET in a single-byte character set into an index prefix",
-    )
+    const BUGS: [(&str, &str); 2] = [
+        (
+            "`(1)",
+            "MySQL turns the key length of a latin1 SET into an index prefix when the type changes",
+        ),
+        (
+            "` tinytext",
+            "MySQL makes a TEXT column TINYTEXT if its statement also converts the character set",
+        ),
+    ];
+    let bug = BUGS
+        .into_iter()
+        .find(|(text, _)| their_create_table.contains(text));
+    bug.map(|(_, reason)| reason)
 }
 
 /// The error codes for a value that does not fit its column.
