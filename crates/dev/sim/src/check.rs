@@ -18,8 +18,8 @@ use tokio_util::sync::CancellationToken;
 use crate::jobs::{self, finished_jobs, live_jobs};
 use crate::node::Node;
 use crate::sim::Sim;
-use crate::table::{self, Decoder, Rows, Values};
-use crate::{exchange, recover, search_indexes};
+use crate::table::{self, Decoder, Values};
+use crate::{exchange, recover, rows, search_indexes};
 
 /// The virtual time within which all jobs must finish after fault injection stops.
 const JOBS_END: Duration = Duration::from_secs(90);
@@ -347,24 +347,9 @@ pub fn rows_are_as_acknowledged(sim: &Sim) {
         else {
             return sim.violation(format!("table {number} is missing"));
         };
-        let rows = table::rows(sim, &table, table.physical_ids());
+        let rows = rows::read(sim, &table, table.physical_ids());
         search_indexes::entries_match_rows(sim, &table, &rows);
-        compare_with_oracle(sim, number, rows);
-    }
-}
-
-/// Compares rows with the writes that the oracle has recorded under `number`.
-pub(crate) fn compare_with_oracle(sim: &Sim, number: usize, mut actual: Rows) {
-    for key in sim.oracle.keys().into_iter().filter(|key| key.0 == number) {
-        let (is, possible) = (actual.remove(&key.1), sim.oracle.possible(key));
-        if !possible.contains(&is) {
-            sim.violation(format!(
-                "LOST WRITE: row {key:?} is {is:?}, not one of {possible:?}"
-            ));
-        }
-    }
-    if !actual.is_empty() {
-        sim.violation(format!("found rows that no client wrote: {actual:?}"));
+        rows::compare_with_oracle(sim, number, rows);
     }
 }
 

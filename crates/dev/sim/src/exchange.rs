@@ -17,9 +17,9 @@ use rand::rngs::StdRng;
 
 use crate::jobs::finished_jobs;
 use crate::node::Node;
+use crate::rows;
 use crate::sim::Sim;
 use crate::table::{self, Change};
-use crate::{check, run};
 
 /// The table and the position of the partition in which each row set starts.
 const HOMES: [(&str, usize); 4] = [("e", 0), ("x0", 0), ("x1", 0), ("e", 1)];
@@ -53,13 +53,13 @@ fn create_table(name: &str) -> CreateTable {
 pub(crate) async fn setup(sim: &Sim, node: &Node) {
     for (row_set, (name, position)) in HOMES.into_iter().enumerate() {
         if position == 0 {
-            run::create(sim, node, create_table(name)).await;
+            rows::create_table(sim, node, create_table(name)).await;
         }
         let ids = (0..20)
             .map(|n| 2_000_000 + 2 * n + position as i64)
             .chain([marker(row_set)]);
         let rows = ids.map(|id| (id, (Some(row_set as i64), "x".to_owned())));
-        run::insert(sim, node, name, FIRST_ROW_SET + row_set, rows.collect()).await;
+        rows::insert(sim, node, name, FIRST_ROW_SET + row_set, rows.collect()).await;
     }
     let tables = ["e", "x0", "x1"].map(|name| table::find(&node.catalog, name));
     if !matches!(&tables, [Some(e), Some(x0), Some(x1)] if have_same_layout(e, x0) && !have_same_layout(e, x1))
@@ -159,11 +159,11 @@ pub(crate) fn rows_have_moved(sim: &Sim) {
                 "NOT CLEANED UP: the state of an exchange in table {name}"
             ));
         }
-        let rows = table::rows(sim, &table, table.physical_ids().nth(position));
+        let rows = rows::read(sim, &table, table.physical_ids().nth(position));
         if name == "e" && rows.keys().any(|id| id % 2 != position as i64) {
             sim.violation(format!("MISPLACED ROW in partition p{position}: {rows:?}"));
         }
-        check::compare_with_oracle(sim, FIRST_ROW_SET + row_set, rows);
+        rows::compare_with_oracle(sim, FIRST_ROW_SET + row_set, rows);
     }
 }
 

@@ -48,6 +48,7 @@ pub mod newer_version;
 pub mod node;
 pub mod oracle;
 pub mod recover;
+mod rows;
 pub mod run;
 pub mod scale;
 mod search_indexes;

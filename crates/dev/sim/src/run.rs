@@ -6,24 +6,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ilmenite_alter::{CreateTable, DdlStatement, JobRequest, JobSettings};
 use ilmenite_base::SimulatedEnvironment;
 use ilmenite_catalog::NodeRole;
-use ilmenite_store::{Transaction, TxnMode};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
 use crate::log::Log;
 use crate::mutation::Mutation;
-use crate::node::Node;
 use crate::settings::Settings;
 use crate::sim::Sim;
 use crate::store_state::{BEGIN_MS, GC_LIFE};
-use crate::table::{self, Change, Values};
+use crate::table::{self, Values};
 use crate::world::World;
-use crate::{check, dml, exchange, jobs, nemesis, recover, search_indexes};
+use crate::{check, dml, exchange, jobs, nemesis, recover, rows, search_indexes};
 
 /// The result of one simulation.
 #[derive(Debug, Clone)]
@@ -200,8 +196,8 @@ pub async fn setup(sim: &Arc<Sim>, rng: &mut StdRng) {
             .table
             .columns
             .extend(sim.settings.search.map(search_indexes::column));
-        create(sim, node, definition).await;
-        insert(sim, node, &name, number, first_rows(sim, rng)).await;
+        rows::create_table(sim, node, definition).await;
+        rows::insert(sim, node, &name, number, first_rows(sim, rng)).await;
     }
     if sim.settings.exchanges {
         exchange::setup(sim, node).await;
@@ -209,17 +205,6 @@ pub async fn setup(sim: &Arc<Sim>, rng: &mut StdRng) {
     let mut core = sim.world.core.lock();
     core.region_bytes = sim.settings.region_bytes;
     nemesis::split_regions(&mut core, sim.settings.boundaries, rng);
-}
-
-pub(crate) async fn create(sim: &Sim, node: &Node, definition: CreateTable) {
-    let request = JobRequest {
-        query: String::new(),
-        statement: DdlStatement::CreateTable(Box::new(definition)),
-        settings: JobSettings::default(),
-    };
-    if let Err(error) = node.ddl.run(request, &CancellationToken::new()).await {
-        sim.violation(format!("the table could not be created: {error}"));
-    }
 }
 
 fn first_rows(sim: &Sim, rng: &mut StdRng) -> Vec<(i64, Values)> {
@@ -237,30 +222,6 @@ fn first_rows(sim: &Sim, rng: &mut StdRng) -> Vec<(i64, Values)> {
         (id, (a, ["x", "y", "zz"][rng.random_range(0..3)].to_owned()))
     };
     (0..sim.settings.rows_first).map(row).collect()
-}
-
-/// Inserts initial rows into the table `name`, and records them in the oracle under `number`.
-pub(crate) async fn insert(sim: &Sim, node: &Node, name: &str, number: usize, rows: Vec<(i64, Values)>) {
-    let Some(table) = table::find(&node.catalog, name) else {
-        return sim.violation("the table is missing after it was created".into());
-    };
-    for chunk in rows.chunks(100) {
-        let Ok(mut txn) = Transaction::begin(&sim.truth, TxnMode::Pessimistic).await else {
-            return;
-        };
-        let mut writes = std::collections::BTreeMap::new();
-        for (id, values) in chunk {
-            let change = Change::Insert(*id, values.clone());
-            if let Err(error) = table::change(&sim.truth, &mut txn, &table, &change).await {
-                return sim.violation(format!("the initial rows could not be written: {error}"));
-            }
-            writes.insert((number, *id), Some(values.clone()));
-        }
-        match txn.commit(Default::default()).await {
-            Ok(_) => sim.oracle.acknowledged(&writes),
-            Err(error) => return sim.violation(format!("the initial rows could not be committed: {error}")),
-        }
-    }
 }
 
 async fn collect_garbage(sim: Arc<Sim>) {

@@ -53,6 +53,17 @@ pub enum SearchKind {
     Vector,
 }
 
+impl SearchKind {
+    fn of(seed: u64) -> Option<SearchKind> {
+        match seed % 13 {
+            // A partitioned table cannot have a geometry column.
+            6 if seed % 4 != 3 => Some(SearchKind::Spatial),
+            9 => Some(SearchKind::Vector),
+            _ => None,
+        }
+    }
+}
+
 #[derive(Debug, Clone, Copy)]
 pub struct Settings {
     pub seed: u64,
@@ -174,12 +185,7 @@ impl Settings {
             tables: rng.random_range(1..=2),
             divided: seed % 4 == 3,
             fulltext: seed % 4 != 3 && seed % 5 == 3,
-            search: match seed % 13 {
-                // A partitioned table cannot have a geometry column.
-                6 if seed % 4 != 3 => Some(SearchKind::Spatial),
-                9 => Some(SearchKind::Vector),
-                _ => None,
-            },
+            search: SearchKind::of(seed),
             exchanges: matches!(seed % 13, 6 | 10),
             rows_first: [0, 3, 40, 300][rng.random_range(0..4)],
             dml: DmlSettings {

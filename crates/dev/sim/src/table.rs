@@ -13,9 +13,9 @@ use ilmenite_catalog::{
     Catalog, CheckInfo, ColumnId, ColumnInfo, Name, PartitionDefinition, PartitionInfo, PartitionKind,
     PinOutcome, SchemaState, TableId, TableInfo, TableRef, TransactionPins,
 };
-use ilmenite_codec::key::{decode_record_handle, record_key, record_prefix};
+use ilmenite_codec::key::record_key;
 use ilmenite_codec::row::Cell;
-use ilmenite_codec::{Handle, HandleRef, RowDecoder, RowView};
+use ilmenite_codec::{Handle, RowDecoder, RowView};
 use ilmenite_expr::{EvalContext, StatementFacts};
 use ilmenite_store::{StoreRef, Transaction, TxnMode};
 use ilmenite_table::{
@@ -24,8 +24,6 @@ use ilmenite_table::{
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 use rand::Rng;
 use rand::rngs::StdRng;
-
-use crate::sim::Sim;
 
 /// The lock wait timeout.
 const LOCK_WAIT: Duration = Duration::from_secs(4);
@@ -379,28 +377,6 @@ pub fn pin(catalog: &Catalog, pins: &mut TransactionPins, name: &str) -> Option<
             PinOutcome::Locked | PinOutcome::Deadlocked => return None,
         }
     }
-}
-
-/// Reads the rows under the given ids of the table or of its partitions, directly from the store.
-pub(crate) fn rows(sim: &Sim, table: &TableRef, physical_ids: impl IntoIterator<Item = TableId>) -> Rows {
-    let (decoder, mut rows) = (Decoder::new(table).ok(), Rows::new());
-    for (key, stored) in physical_ids
-        .into_iter()
-        .flat_map(|id| sim.world.pairs(&record_prefix(id)))
-    {
-        let row = match (decode_record_handle(&key), &decoder) {
-            (Ok(HandleRef::Int(id)), Some(decoder)) => Some(id).zip(decoder.values(id, &stored)),
-            _ => None,
-        };
-        match row {
-            Some((id, _)) if rows.contains_key(&id) => {
-                sim.violation(format!("row {id} of table {} is in two partitions", table.name))
-            }
-            Some(row) => rows.extend([row]),
-            None => sim.violation(format!("cannot decode the row {key:?} of table {}", table.name)),
-        }
-    }
-    rows
 }
 
 /// Decodes rows for one version of a table's definition.

@@ -326,14 +326,10 @@ impl Node {
             pairs.extend(self.scan(KeyRange::new(start, end)).await);
         }
         for (key, value) in pairs {
-            let handle = ilmenite_codec::key::decode_record_handle(&key)
-                .unwrap()
-                .to_owned();
+            let handle = ilmenite_codec::key::decode_record_handle(&key).unwrap();
             let mut values = Vec::new();
-            decoder
-                .decode(&value.into(), handle.as_ref(), None, &mut values)
-                .unwrap();
-            rows.push((handle, values));
+            decoder.decode(&value.into(), handle, None, &mut values).unwrap();
+            rows.push((handle.to_owned(), values));
         }
         rows
     }
