@@ -23,6 +23,8 @@ pub(crate) fn admin(c: &mut Cursor) -> Parse<Statement> {
         Admin::CompleteJobs(job_ids(c)?)
     } else if c.words(&["UNDO", "DDL"]) {
         Admin::UndoJobs(job_ids(c)?)
+    } else if c.words(&["PURGE", "DDL"]) {
+        Admin::PurgeJobs(job_ids(c)?)
     } else if c.words(&["FORCE", "DDL"]) {
         Admin::ForceJobs(job_ids(c)?)
     } else if c.words(&["ALTER", "DDL", "JOBS"]) {

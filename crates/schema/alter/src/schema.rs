@@ -50,7 +50,7 @@ pub use programs::{add_trigger, altered_event};
 pub use publish::publish_alter;
 pub use rebuild::{RebuiltTable, rebuilt_table};
 pub use retained_columns::{abandon_retention, allow_eviction, begin_retention, retain_columns};
-pub use retention::retain_dropped_indexes;
+pub use retention::{begin_rebuild, retain_dropped_indexes};
 pub use row_keys::{begin_renumbering, change_row_keys, clusters_key, first_number, reset_row_keys};
 pub use sequence::define_sequence;
 pub use subjob::SubJob;

@@ -458,6 +458,12 @@ pub enum AlterAction {
         until_ms: u64,
         #[serde(default)]
         columns_until_ms: u64,
+        /// The job whose objects are removed although its undo window has not expired.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        job: Option<JobId>,
+        /// Whether the rows are rewritten if they may hold expired values.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        rebuilds: bool,
     },
     /// Makes the final primary key clustered, by copying the rows. It has no effect if the key stays clustered
     /// anyway, or if it is global.
@@ -478,6 +484,14 @@ pub struct NewPartitioning {
 }
 
 impl AlterAction {
+    /// The action of OPTIMIZE TABLE, FORCE and ENGINE.
+    pub const REBUILD: AlterAction = AlterAction::ForgetKept {
+        until_ms: 0,
+        columns_until_ms: 0,
+        job: None,
+        rebuilds: true,
+    };
+
     /// Returns whether the action can make its job end with a copy of all rows.
     pub fn may_copy_rows(&self) -> bool {
         matches!(

@@ -6,6 +6,7 @@
 //! - `worker`: advances each job step by step on the DDL owner.
 //! - `estimate` predicts the cost of a build, and `preview` performs the dry runs for EXPLAIN.
 //! - `window`, `throttle`: the time window in which builds may run, and their throttling.
+//! - `undo` plans the undo of a finished job, and `purge` ends its undo window.
 //! - `events`: job events for the webhook. `history` deletes old finished jobs.
 //! - `progress`, `samples`: a build's progress and ETA, and its throughput history.
 //! - `followed`, `receipt`, `skipped`: the rules and records for tables that follow a replication source.
@@ -27,6 +28,7 @@ mod host;
 mod job;
 mod preview;
 mod progress;
+mod purge;
 mod receipt;
 mod samples;
 mod skipped;

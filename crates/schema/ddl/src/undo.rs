@@ -77,6 +77,16 @@ impl Job {
             .or_else(|| self.statement.legacy_undo_target())
     }
 
+    pub(crate) fn is_purged(&self) -> bool {
+        self.undo.as_ref().is_some_and(|undo| undo.is_purged)
+    }
+
+    /// Returns whether the job only releases retained objects or rebuilds a table, which leaves nothing to undo.
+    pub(crate) fn only_erases(&self) -> bool {
+        matches!(&self.statement, DdlStatement::AlterTable { actions, .. }
+            if matches!(actions[..], [AlterAction::ForgetKept { .. }]))
+    }
+
     /// Plans the undo of this finished job, for an undo that is requested at `now`.
     pub(crate) fn plan_undo(
         &self,
@@ -91,6 +101,7 @@ impl Job {
             .as_ref()
             .filter(|undo| !repartitions || !undo.changes.is_empty());
         let reason = match (record, self.state) {
+            _ if self.is_purged() => "ADMIN PURGE DDL JOBS has ended its undo window".into(),
             (Some(undo), _) => match undo.undone_by {
                 Some(by) => format!("it has already been undone by job {by}"),
                 None if now.millis() >= undo.until_ms => {
@@ -98,6 +109,7 @@ impl Job {
                 }
                 None => return plan_undo(view, target, self.table_id, &undo.changes),
             },
+            (None, JobState::Synced) if self.only_erases() => "erased data cannot be restored".into(),
             (None, JobState::Synced) if self.kind == JobType::DropSchema => {
                 "use FLASHBACK DATABASE to recover the dropped database".into()
             }

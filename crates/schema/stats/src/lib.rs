@@ -30,4 +30,4 @@ pub use model::{
     Bucket, ColumnStatistics, FrequentValue, IndexStatistics, RetainedRow, TableStatistics, ValueRange,
 };
 pub use partial::{PREFIX_CHARS, PartialStatistics, is_gathered};
-pub use storage::{add_index, read, remove, remove_orphans, write};
+pub use storage::{add_index, erase_expired_values, read, remove, remove_orphans, write};

@@ -2,11 +2,12 @@
 //! format version byte followed by a protobuf message. A value that cannot be decoded is treated as missing.
 
 use bytes::Bytes;
-use ilmenite_catalog::TableId;
+use ilmenite_catalog::{TableId, TableInfo};
 use ilmenite_store::rows::ConditionalWrite;
 use ilmenite_store::{
     Check, CommitOptions, KeyRange, KvBatch, Result, ScanOptions, StoreRef, Transaction, run_txn,
 };
+use ilmenite_table::ExpiredValueFilter;
 use prost::Message;
 
 use crate::{IndexStatistics, TableStatistics};
@@ -82,6 +83,22 @@ pub async fn add_index(
         })
     })
     .await
+}
+
+/// Removes the expired values of `table` from its histograms and sampled rows.
+pub async fn erase_expired_values(txn: &mut Transaction, table: &TableInfo) -> Result<()> {
+    let known = read_in(txn, table.id).await?;
+    let (Some(mut known), Some(mut expired)) = (known, ExpiredValueFilter::for_table(table)) else {
+        return Ok(());
+    };
+    let used = table.used_column_ids();
+    known
+        .columns
+        .retain(|column| used.contains(&column.id) || column.id == ilmenite_catalog::EXTRA_HANDLE_ID);
+    for sampled in &mut known.kept {
+        sampled.row = Bytes::copy_from_slice(expired.filter(&sampled.row));
+    }
+    txn.put(key(table.id), encode(&known), Check::Unchanged)
 }
 
 pub(crate) async fn read_in(txn: &mut Transaction, table: TableId) -> Result<Option<TableStatistics>> {

@@ -1,6 +1,8 @@
 //! Executes ADMIN statements and MySQL's table maintenance statements (ANALYZE TABLE, CHECK TABLE and
 //! others).
 
+mod optimize;
+mod purge;
 mod table_checksum;
 #[cfg(test)]
 mod tests;
@@ -86,6 +88,7 @@ pub(crate) async fn run(
         Admin::ResumeJobs(ids) => job_results(ctx.engine.ddl.resume(ids).await).send(sink).await,
         Admin::CompleteJobs(ids) => complete(ctx, ids).await?.send(sink).await,
         Admin::UndoJobs(ids) => job_results(undo::undo_jobs(ctx, ids).await?).send(sink).await,
+        Admin::PurgeJobs(ids) => job_results(purge::purge_jobs(ctx, ids).await?).send(sink).await,
         Admin::ForceJobs(ids) => force(ctx, ids).await.send(sink).await,
         Admin::AlterJob {
             id,
@@ -163,6 +166,7 @@ async fn check_privileges(ctx: &SessionContext, statement: &Admin) -> Result<()>
         | Admin::ResumeJobs(ids)
         | Admin::CompleteJobs(ids)
         | Admin::ForceJobs(ids)
+        | Admin::PurgeJobs(ids)
         | Admin::UndoJobs(ids) => {
             for id in ids {
                 ctx.statement.check()?;
@@ -454,6 +458,14 @@ pub(crate) async fn maintain(
                     say("error", "Corrupt");
                 }
                 Err(error) => return Err(error),
+            },
+            Maintenance::Optimize => match Box::pin(optimize::optimize(ctx, name)).await {
+                Ok(()) => say("status", "OK"),
+                Err(error) => {
+                    ctx.statement.check()?;
+                    say("Error", &error.message);
+                    say("status", "Operation failed");
+                }
             },
             Maintenance::Repair => {
                 say("note", "The storage engine for the table doesn't support repair");

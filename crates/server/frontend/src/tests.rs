@@ -13,6 +13,7 @@ mod ddl_with_locks_and_backups;
 mod defaults;
 mod destructive;
 mod distributed_analyze;
+mod dropped_values;
 mod empty_triggers;
 mod estimates;
 mod execution_methods;

@@ -88,3 +88,42 @@ async fn retained_values_fail_no_write_and_their_undo_restores_or_fails() {
     assert_eq!(restored, [["2", "y", "60000"], ["5", "", "0"]]);
     admin_check(conn, "t, d").await;
 }
+
+/// A Lock record would hide the rebuilt version of its row, so the transaction must write that version itself.
+#[tokio::test(flavor = "multi_thread")]
+async fn rebuild_erases_the_rows_that_transactions_lock() {
+    let cluster = Cluster::start(2, &[], &[]).await;
+    let (conn, writer) = (
+        &mut cluster.nodes[0].connect().await,
+        &mut cluster.nodes[1].connect().await,
+    );
+    let drop = "CREATE TABLE t (id INT PRIMARY KEY, n INT, a TEXT);
+        INSERT INTO t WITH RECURSIVE h (n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM h WHERE n < 499)
+        SELECT n, 0, REPEAT('a', 1000) FROM h; ALTER TABLE t DROP a";
+    let job = change(conn, drop).await;
+    assert_eq!(
+        rows(conn, &format!("ADMIN PURGE DDL JOBS {job}")).await[0][1],
+        "successful"
+    );
+    let (is_done, mut increments) = (std::cell::Cell::new(false), 0);
+    let writing = async {
+        while !is_done.get() {
+            increments += 1;
+            let id = increments % 100;
+            let script = format!(
+                "BEGIN; SELECT * FROM t WHERE id % 100 = {id} AND id >= 100 FOR UPDATE;
+                 UPDATE t SET n = n + 1 WHERE id = {id}; COMMIT"
+            );
+            all(writer, &script).await;
+        }
+    };
+    let rebuilding = async {
+        assert_eq!(rows(conn, "OPTIMIZE TABLE t").await[0][3], "OK");
+        is_done.set(true);
+    };
+    tokio::join!(writing, rebuilding);
+    let bytes: u64 = rows(conn, "ADMIN CHECKSUM TABLE t").await[0][4].parse().unwrap();
+    assert!(bytes < 500 * 32, "{bytes} bytes");
+    assert_eq!(value(conn, "SELECT SUM(n) FROM t").await, increments.to_string());
+    admin_check(conn, "t").await;
+}

@@ -149,6 +149,8 @@ pub enum Admin {
     CompleteJobs(Vec<i64>),
     /// ADMIN UNDO DDL JOBS.
     UndoJobs(Vec<i64>),
+    /// ADMIN PURGE DDL JOBS.
+    PurgeJobs(Vec<i64>),
     ForceJobs(Vec<i64>),
     AlterJob {
         id: i64,

@@ -34,6 +34,9 @@ pub fn publish_alter(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<()> {
     end_type_changes(table);
     end_renames(table);
     table.row_numbering = None;
+    if let Some(erased) = table.lineage.erasing_columns.take() {
+        table.lineage.erased_columns = erased;
+    }
     for column in &mut table.columns {
         // Reset an `origin_default` (the value for rows that predate the column) that does not fit the
         // column's new type. No row depends on it, because all rows were validated against the new type.
@@ -125,12 +128,8 @@ fn publish_one(table: &mut TableInfo, subjob: &SubJob) -> Result<()> {
         AlterAction::AddCheck(check) => put_check(table, check, SchemaState::Public),
         AlterAction::DropCheck { name } => table.checks.list.retain(|check| check.name.lower != name.lower),
         AlterAction::EnforceCheck { name, enforced } => {
-            for check in table
-                .checks
-                .list
-                .iter_mut()
-                .filter(|check| check.name.lower == name.lower)
-            {
+            let checks = table.checks.list.iter_mut();
+            for check in checks.filter(|check| check.name.lower == name.lower) {
                 check.enforced = *enforced;
                 check.state = SchemaState::Public;
             }

@@ -56,7 +56,7 @@ pub(super) fn preserves_retained_indexes(action: &AlterAction) -> bool {
 }
 
 /// Discards dropped objects that were retained for undo, before an ALTER TABLE starts: all such indexes if an
-/// action would invalidate them, and any indexes and columns whose undo window has expired.
+/// action would invalidate them, and any indexes and columns whose undo window has ended.
 pub(super) fn discard_retained(table: &mut TableInfo, actions: &[AlterAction]) {
     if !actions.iter().all(preserves_retained_indexes) {
         table.retained_indexes.clear();
@@ -65,15 +65,30 @@ pub(super) fn discard_retained(table: &mut TableInfo, actions: &[AlterAction]) {
         if let AlterAction::ForgetKept {
             until_ms,
             columns_until_ms,
+            job,
+            ..
         } = action
         {
             table
                 .kept_columns
-                .retain(|retained| retained.until_ms > *columns_until_ms);
+                .retain(|retained| retained.until_ms > *columns_until_ms && Some(retained.job) != *job);
             table
                 .retained_indexes
-                .retain(|retained| retained.until_ms > *until_ms);
+                .retain(|retained| retained.until_ms > *until_ms && Some(retained.job) != *job);
+            table.lineage.undo_windows.retain(|(id, _)| Some(*id) != *job);
         }
+    }
+}
+
+/// Releases the columns whose undo window had ended when a job was submitted, at `submitted_ms`, and starts the
+/// job's rebuild if it has one to do. An undo that is queued after the job cannot need those columns, because it
+/// was submitted later.
+pub fn begin_rebuild(table: &mut TableInfo, actions: &[AlterAction], submitted_ms: u64) {
+    table
+        .kept_columns
+        .retain(|retained| retained.until_ms > submitted_ms);
+    if actions.contains(&AlterAction::REBUILD) && table.needs_rebuild(submitted_ms) {
+        table.lineage.erasing_columns = Some(table.expired_column_count());
     }
 }
 

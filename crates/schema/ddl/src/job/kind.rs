@@ -177,6 +177,7 @@ impl JobType {
             AlterAction::RenameIndex { .. } => JobType::RenameIndex,
             AlterAction::RestoreIndex { .. } => JobType::AddIndex,
             AlterAction::RebuildIndex { .. } => JobType::AddIndex,
+            AlterAction::ForgetKept { rebuilds: true, .. } => JobType::MultiSchemaChange,
             AlterAction::ForgetKept { .. } => JobType::DropIndex,
             AlterAction::Undo(_) => JobType::MultiSchemaChange,
             AlterAction::IndexVisibility { .. } => JobType::IndexVisibility,

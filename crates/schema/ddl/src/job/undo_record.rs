@@ -14,6 +14,9 @@ pub struct UndoRecord {
     /// The job that has undone these changes, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undone_by: Option<JobId>,
+    /// Whether ADMIN PURGE DDL JOBS has ended the window. A job that dropped tables has a record only then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_purged: bool,
 }
 
 impl UndoRecord {
@@ -22,6 +25,7 @@ impl UndoRecord {
             until_ms: now.millis() + seconds * 1000,
             changes,
             undone_by: None,
+            is_purged: false,
         }
     }
 

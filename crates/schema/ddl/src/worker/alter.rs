@@ -1,7 +1,7 @@
 //! The first step and the publish step of an ALTER TABLE job.
 
 use ilmenite_alter::schema::{
-    SubJob, apply_new_layout, begin_alter, begin_retention, check_foreign_key_values,
+    SubJob, apply_new_layout, begin_alter, begin_rebuild, begin_retention, check_foreign_key_values,
     check_referential_actions, drop_step, index_warnings, leaves_clustered_key, lossy_columns,
     needs_validation_scan, overwrites_new_values, publish_alter, repeats_dropped_key, set_conversion_rules,
     with_replaced_objects,
@@ -22,6 +22,10 @@ impl Step<'_> {
         self.job.table_id = table.id;
         let before = table.clone();
         let actions = &Box::pin(self.without_needless_numbering(&table, actions)).await?;
+        if self.job.only_erases() {
+            self.job.undo_seconds = 0;
+        }
+        begin_rebuild(&mut table, actions, self.job.start_ts.millis());
         let (subjobs, mut preview) = match self.job.origin {
             JobOrigin::Local => begin_local_change(&mut table, self.job, name, actions)?,
             _ => begin_alter(&mut table, self.job.id, actions, &self.job.time_zone)?,
@@ -99,6 +103,9 @@ impl Step<'_> {
     /// Makes the whole change visible in one schema version.
     pub(super) async fn publish_to(&mut self, schema: SchemaInfo, mut table: TableInfo) -> Result<()> {
         let before = table.clone();
+        if table.lineage.erasing_columns.is_some() {
+            ilmenite_stats::erase_expired_values(self.txn, &table).await?;
+        }
         self.change_row_keys(&schema, &mut table).await?;
         let copy = table.repartition_target.take_if(|target| target.layout.is_some());
         let copy = copy.and_then(|target| Some(target.layout?.table));

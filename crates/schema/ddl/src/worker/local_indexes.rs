@@ -30,7 +30,9 @@ pub(super) fn begin_local_change(
     }
     let is_allowed = |subjob: &SubJob| {
         let index = subjob.index_id.and_then(|id| table.index_by_id(id));
-        subjob.skipped.is_some() || index.is_some_and(|index| index.local && !index.primary)
+        subjob.skipped.is_some()
+            || matches!(subjob.action, AlterAction::ForgetKept { .. })
+            || index.is_some_and(|index| index.local && !index.primary)
     };
     match subjobs.iter().all(is_allowed) {
         true => Ok((subjobs, preview)),

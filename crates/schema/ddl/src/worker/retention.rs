@@ -91,6 +91,8 @@ impl Worker {
                     AlterAction::ForgetKept {
                         until_ms,
                         columns_until_ms,
+                        job: None,
+                        rebuilds: false,
                     },
                 )
                 .await?;

@@ -329,7 +329,7 @@ impl Step<'_> {
 
 impl Worker {
     /// Stops retaining the dropped tables that `is_due` selects, and schedules their data for deletion.
-    pub(super) async fn purge_dropped(&self, is_due: impl Fn(&DroppedTable) -> bool) -> Result<()> {
+    pub(crate) async fn purge_dropped(&self, is_due: impl Fn(&DroppedTable) -> bool) -> Result<()> {
         let retained = self.rows.dropped_tables().await?;
         let mut tables_of_job: BTreeMap<JobId, usize> = BTreeMap::new();
         for stored in &retained {

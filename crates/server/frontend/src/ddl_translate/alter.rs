@@ -84,6 +84,7 @@ pub(super) fn alter_table(
         });
     }
     refer_to_renamed_table(&target, &mut actions);
+    actions.extend(rebuild(&target, clauses, online, ctx, warnings));
     for action in &mut actions {
         if let Action::AddColumn { column, .. } | Action::ModifyColumn { column, .. } = action {
             column.generated.pending_rules.validates = online.validates && column.is_virtual();
@@ -150,6 +151,34 @@ fn repartition(
     };
     let indexes = index_scopes(change);
     Ok(Action::Repartition(NewPartitioning { partition, indexes }))
+}
+
+/// Returns the action for FORCE, ENGINE and REBUILD PARTITION, unless the table has nothing to erase. The job
+/// decides again by the store's clock.
+fn rebuild(
+    target: &Target,
+    clauses: &[AlterAction],
+    online: &OnlineOptions,
+    ctx: &TranslateContext<'_>,
+    warnings: &mut Warnings,
+) -> Option<Action> {
+    let is_requested = online.rebuilds
+        || clauses.iter().any(|clause| match clause {
+            AlterAction::Options(options) => options.engine.is_some(),
+            clause => matches!(clause, AlterAction::RebuildPartitions(_)),
+        });
+    // Every ALTER TABLE of a temporary table copies its rows anyway.
+    let table = ctx
+        .table(target)
+        .filter(|_| is_requested && ctx.own_table(target).is_none())?;
+    if !table.needs_rebuild(ctx.now.as_millisecond().max(0) as u64) {
+        return None;
+    }
+    if online.algorithm.as_deref() == Some("INSTANT") {
+        warnings.warn(&Error::option_ignored("FORCE or ENGINE with ALGORITHM=INSTANT"));
+        return None;
+    }
+    Some(Action::REBUILD)
 }
 
 /// Adds a warning if a new primary key does not get the CLUSTERED or NONCLUSTERED option that it specifies.
@@ -301,8 +330,7 @@ impl AlterTableTranslator<'_> {
             AlterAction::Nothing | AlterAction::OrderBy(_) => return Ok(()),
             AlterAction::Partitions(_) => return Err(beside_others()),
             AlterAction::RebuildPartitions(names) => {
-                // REBUILD PARTITION does nothing, because partitions never need rebuilding. Only validate the
-                // partition names.
+                // The names are only validated, because `rebuild` covers the whole table.
                 let table = self.ctx.table(&self.target);
                 return table.map_or(Ok(()), |table| check_partitions_named(table, names, "REBUILD"));
             }

@@ -258,6 +258,8 @@ impl MatrixFixture {
             actions.push(AlterAction::ForgetKept {
                 until_ms: u64::MAX,
                 columns_until_ms: u64::MAX,
+                job: None,
+                rebuilds: false,
             });
         }
         if !actions.is_empty() {

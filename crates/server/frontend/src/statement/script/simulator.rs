@@ -159,6 +159,7 @@ impl ScriptSimulator {
             }
             Statement::Admin(
                 Admin::UndoJobs(_)
+                | Admin::PurgeJobs(_)
                 | Admin::ForceJobs(_)
                 | Admin::CompleteJobs(_)
                 | Admin::CancelJobs(_)

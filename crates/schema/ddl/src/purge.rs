@@ -1,0 +1,137 @@
+//! Ends a finished job's undo window early, for ADMIN PURGE DDL JOBS.
+//!
+//! 1. `prepare_purge` checks that the job has something to purge.
+//! 2. `end_undo_window` marks the job in the history, which refuses every later undo, and releases its dropped
+//!    tables and partitions.
+//! 3. The caller runs `release_statements` as ordinary jobs, because retained indexes and columns are part of a
+//!    table's definition.
+//!
+//! An interrupted purge can be repeated. Otherwise its objects are released when the window would have ended.
+
+use ilmenite_alter::{AlterAction, DdlStatement, JobId, Result, TableName, UndoTarget};
+use ilmenite_catalog::TableInfo;
+use ilmenite_error::Error;
+use ilmenite_store::Timestamp;
+use ilmenite_store::rows::{self, StoredMetadataRow};
+
+use crate::ddl::Ddl;
+use crate::job::{DroppedTable, Job, JobState, UndoRecord, history_key};
+
+fn cannot_purge<T>(id: JobId, reason: impl std::fmt::Display) -> Result<T> {
+    Err(Error::cannot_purge_job(id, reason).into())
+}
+
+/// Returns why a finished job has no open undo window, or `None` if it has one.
+fn closed_window_reason(job: &Job, now: Timestamp) -> Option<String> {
+    Some(match &job.undo {
+        _ if job.state != JobState::Synced => "it failed or was cancelled, so it retains nothing".into(),
+        Some(undo) if undo.is_purged => "it has already been purged".into(),
+        Some(UndoRecord {
+            undone_by: Some(by), ..
+        }) => format!("it has been undone by job {by}, which has an undo window of its own"),
+        Some(undo) if now.millis() < undo.until_ms => return None,
+        None if job.retained_tables.is_empty() => "it has no undo window".into(),
+        None => "its tables have already been recovered or deleted".into(),
+        Some(_) => "its undo window has already ended".into(),
+    })
+}
+
+impl Ddl {
+    /// Returns the statements that would undo job `id` or recover its tables, whose privileges a purge requires.
+    /// There are none if the job cannot be reversed now. Fails if the job has nothing to purge.
+    pub async fn prepare_purge(&self, id: JobId) -> Result<Vec<DdlStatement>> {
+        for queued in self.worker.rows.jobs().await? {
+            if queued.value.id == id {
+                return cannot_purge(
+                    id,
+                    "it has not finished; wait for it, or use ADMIN CANCEL DDL JOBS",
+                );
+            } else if queued.value.undoes() == Some(id) {
+                return cannot_purge(id, format!("job {} is undoing it", queued.value.id));
+            }
+        }
+        let (job, dropped) = (
+            self.history_row(id).await?.value,
+            self.tables_dropped_by(id).await?,
+        );
+        let (is_released, now) = (
+            self.release_statements(id).await?.is_empty(),
+            self.worker.store.timestamp().await?,
+        );
+        if let Some(reason) = closed_window_reason(&job, now).filter(|_| is_released && dropped.is_empty()) {
+            return cannot_purge(id, reason);
+        }
+        let undo = job.plan_undo(&self.worker.catalog.view(), &UndoTarget::new(id), now);
+        let recoveries = dropped.into_iter().map(|dropped| DdlStatement::RecoverTable {
+            table: Some(TableName {
+                schema: dropped.schema,
+                table: dropped.table.name,
+            }),
+            job: Some(id),
+            to: None,
+        });
+        Ok(recoveries.chain(undo.map(|plan| plan.statement)).collect())
+    }
+
+    /// Makes job `id` final, and schedules the tables and partitions that it has dropped for deletion.
+    pub async fn end_undo_window(&self, id: JobId) -> Result<()> {
+        let (worker, stored) = (&self.worker, self.history_row(id).await?);
+        let (mut job, now) = (stored.value.clone(), worker.store.timestamp().await?);
+        let undo = job
+            .undo
+            .get_or_insert_with(|| UndoRecord::new(Vec::new(), 0, now));
+        (undo.is_purged, undo.until_ms) = (true, undo.until_ms.min(now.millis()));
+        let options = worker.catalog.commit_options()?;
+        if worker.rows.replace(&stored, &job, options).await? {
+            worker.purge_dropped(|dropped| dropped.job == id).await?;
+            if self.tables_dropped_by(id).await?.is_empty() {
+                return Ok(());
+            }
+        }
+        cannot_purge(
+            id,
+            "another statement has changed it meanwhile; run the statement again",
+        )
+    }
+
+    /// Returns a statement for each table that still retains something for the undo of job `id`.
+    pub async fn release_statements(&self, id: JobId) -> Result<Vec<DdlStatement>> {
+        self.worker.catalog.refresh().await?;
+        let (now, view) = (self.worker.store.timestamp().await?, self.worker.catalog.view());
+        let retains = |table: &TableInfo| {
+            let mut windows = table.lineage.undo_windows.iter();
+            table.retained_indexes.iter().any(|retained| retained.job == id)
+                || table.kept_columns.iter().any(|retained| retained.job == id)
+                || (table.has_rows() && windows.any(|(job, until_ms)| *job == id && *until_ms > now.millis()))
+        };
+        let tables = view.all_tables().filter(|table| retains(table));
+        let statements = tables.filter_map(|table| {
+            Some(DdlStatement::AlterTable {
+                table: TableName {
+                    schema: view.schema_of(table.id)?.name.clone(),
+                    table: table.name.clone(),
+                },
+                actions: vec![AlterAction::ForgetKept {
+                    until_ms: 0,
+                    columns_until_ms: 0,
+                    job: Some(id),
+                    rebuilds: false,
+                }],
+            })
+        });
+        Ok(statements.collect())
+    }
+
+    async fn history_row(&self, id: JobId) -> Result<StoredMetadataRow<Job>> {
+        let row = rows::read(&self.worker.store, history_key(id)).await?;
+        row.ok_or(ilmenite_alter::DdlError::JobNotFound { id })
+    }
+
+    async fn tables_dropped_by(&self, id: JobId) -> Result<Vec<DroppedTable>> {
+        let all = self.worker.rows.dropped_tables().await?.into_iter();
+        Ok(all
+            .map(|row| row.value)
+            .filter(|dropped| dropped.job == id)
+            .collect())
+    }
+}
