@@ -18,8 +18,8 @@ pub(crate) struct BackupContents {
 }
 
 impl BackupContents {
-    /// `tables` are the definitions that the backup stores. They have no retained columns, so the values that are
-    /// retained for an undo count as expired.
+    /// `tables` are the definitions that the backup stores. They have no retained columns, so the values that
+    /// are retained for an undo count as expired.
     pub(crate) fn new<'a>(tables: impl Iterator<Item = &'a TableInfo>) -> Self {
         let tables = Vec::from_iter(tables);
         let (mut filters, mut filter_positions) = (Vec::new(), BTreeMap::new());

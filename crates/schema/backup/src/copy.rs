@@ -145,8 +145,8 @@ struct CopySubtask<'a> {
 }
 
 impl CopySubtask<'_> {
-    /// Removes the values of dropped columns from the batch, reports progress, applies the rate limit and checks
-    /// for cancellation. Called before each batch is written or compared with the previous backup.
+    /// Removes the values of dropped columns from the batch, reports progress, applies the rate limit and
+    /// checks for cancellation. Called before each batch is written or compared with the previous backup.
     async fn begin_batch(&mut self) -> Result<()> {
         let read_bytes = self.batch.bytes();
         self.contents.remove_dropped_values(&mut self.batch);

@@ -47,8 +47,8 @@ pub(crate) fn admit(followed: &dyn FollowedTables, statement: &DdlStatement) -> 
     }
 }
 
-/// Returns whether the action can be a change to a local index or to retained data. The job's first step makes
-/// the final decision.
+/// Returns whether the action can be a change to a local index or to retained data. The job's first step
+/// makes the final decision.
 fn may_be_local(action: &AlterAction) -> bool {
     match action {
         AlterAction::AddIndex(spec) => !spec.primary,

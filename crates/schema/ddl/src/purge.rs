@@ -1,9 +1,11 @@
 //! Ends a finished job's undo window early, for ADMIN PURGE DDL JOBS.
 //!
 //! 1. `prepare_purge` checks that the job has something to purge.
-//! 2. `end_undo_window` marks the job in the history, which refuses every later undo, and releases its dropped
+//! 2. `end_undo_window` marks the job in the history, which refuses every later undo, and releases its
+//! dropped
 //!    tables and partitions.
-//! 3. The caller runs `release_statements` as ordinary jobs, because retained indexes and columns are part of a
+//! 3. The caller runs `release_statements` as ordinary jobs, because retained indexes and columns are part of
+//! a
 //!    table's definition.
 //!
 //! An interrupted purge can be repeated. Otherwise its objects are released when the window would have ended.
@@ -37,8 +39,8 @@ fn closed_window_reason(job: &Job, now: Timestamp) -> Option<String> {
 }
 
 impl Ddl {
-    /// Returns the statements that would undo job `id` or recover its tables, whose privileges a purge requires.
-    /// There are none if the job cannot be reversed now. Fails if the job has nothing to purge.
+    /// Returns the statements that would undo job `id` or recover its tables, whose privileges a purge
+    /// requires. There are none if the job cannot be reversed now. Fails if the job has nothing to purge.
     pub async fn prepare_purge(&self, id: JobId) -> Result<Vec<DdlStatement>> {
         for queued in self.worker.rows.jobs().await? {
             if queued.value.id == id {

@@ -81,7 +81,8 @@ impl Job {
         self.undo.as_ref().is_some_and(|undo| undo.is_purged)
     }
 
-    /// Returns whether the job only releases retained objects or rebuilds a table, which leaves nothing to undo.
+    /// Returns whether the job only releases retained objects or rebuilds a table, which leaves nothing to
+    /// undo.
     pub(crate) fn only_erases(&self) -> bool {
         matches!(&self.statement, DdlStatement::AlterTable { actions, .. }
             if matches!(actions[..], [AlterAction::ForgetKept { .. }]))

@@ -47,8 +47,8 @@ impl RangeDigest<'_> {
         Ok(digest)
     }
 
-    /// Returns the digest of the stored copies of rows. It disregards their expired values, because the copy may
-    /// have been made by a release that did not remove them.
+    /// Returns the digest of the stored copies of rows. It disregards their expired values, because the copy
+    /// may have been made by a release that did not remove them.
     pub async fn digest_stored_copies(
         self,
         expired: &mut ExpiredValueFilter,

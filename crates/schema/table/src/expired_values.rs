@@ -1,9 +1,9 @@
 //! Removes expired values from stored rows.
 //!
-//! A dropped column, and the old version of a converted one, leave their cells in the rows. When no undo can read
-//! those cells any longer, they are *expired*; see `TableInfo::used_column_ids`. Writers never store them, because
-//! they encode only the columns of the definition. Rewrites, copies and backups work on stored rows instead, so
-//! they use this filter.
+//! A dropped column, and the old version of a converted one, leave their cells in the rows. When no undo can
+//! read those cells any longer, they are *expired*; see `TableInfo::used_column_ids`. Writers never store
+//! them, because they encode only the columns of the definition. Rewrites, copies and backups work on stored
+//! rows instead, so they use this filter.
 
 use ilmenite_catalog::{ColumnId, TableInfo};
 use ilmenite_codec::RowView;
@@ -15,8 +15,8 @@ use crate::error::Result;
 use crate::retained::is_only_in_key;
 use crate::snapshot_correction::is_record_key;
 
-/// A filter for the rows of one table. It leaves a row that cannot be decoded as it is, so that such a row can
-/// still be backed up.
+/// A filter for the rows of one table. It leaves a row that cannot be decoded as it is, so that such a row
+/// can still be backed up.
 pub struct ExpiredValueFilter {
     /// The column ids that are in use, sorted.
     used: Vec<ColumnId>,

@@ -228,8 +228,8 @@ impl EvictionMarker {
         Ok(EvictionMarker { id, replacement })
     }
 
-    /// Works like `Marker::marks`. The mark ends with a change of the converted value, because the undo no longer
-    /// needs the old value then.
+    /// Works like `Marker::marks`. The mark ends with a change of the converted value, because the undo no
+    /// longer needs the old value then.
     pub(crate) fn marks(
         &self,
         old: Option<(HandleRef<'_>, &Bytes)>,

@@ -89,7 +89,8 @@ async fn retained_values_fail_no_write_and_their_undo_restores_or_fails() {
     admin_check(conn, "t, d").await;
 }
 
-/// A Lock record would hide the rebuilt version of its row, so the transaction must write that version itself.
+/// A Lock record would hide the rebuilt version of its row, so the transaction must write that version
+/// itself.
 #[tokio::test(flavor = "multi_thread")]
 async fn rebuild_erases_the_rows_that_transactions_lock() {
     let cluster = Cluster::start(2, &[], &[]).await;

@@ -92,7 +92,8 @@ fn is_reversible(old: &FieldType, new: &FieldType) -> bool {
     same == *old
 }
 
-/// Removes the announced columns of a job that rolls back or cannot be undone, and ends an unpublished rebuild.
+/// Removes the announced columns of a job that rolls back or cannot be undone, and ends an unpublished
+/// rebuild.
 pub fn abandon_retention(table: &mut TableInfo) {
     table.lineage.erasing_columns = None;
     table.kept_columns.retain(|retained| !retained.is_pending);
@@ -143,8 +144,8 @@ pub fn retain_columns(
     }
 }
 
-/// Lets writers evict the long values that `job` has just retained, for a store that limits the size of a row.
-/// Shorter types fit the store's reserve, and their undo needs no scan.
+/// Lets writers evict the long values that `job` has just retained, for a store that limits the size of a
+/// row. Shorter types fit the store's reserve, and their undo needs no scan.
 pub fn allow_eviction(table: &mut TableInfo, job: JobId) {
     for at in 0..table.kept_columns.len() {
         let retained = &table.kept_columns[at];

@@ -80,9 +80,9 @@ pub(super) fn discard_retained(table: &mut TableInfo, actions: &[AlterAction]) {
     }
 }
 
-/// Releases the columns whose undo window had ended when a job was submitted, at `submitted_ms`, and starts the
-/// job's rebuild if it has one to do. An undo that is queued after the job cannot need those columns, because it
-/// was submitted later.
+/// Releases the columns whose undo window had ended when a job was submitted, at `submitted_ms`, and starts
+/// the job's rebuild if it has one to do. An undo that is queued after the job cannot need those columns,
+/// because it was submitted later.
 pub fn begin_rebuild(table: &mut TableInfo, actions: &[AlterAction], submitted_ms: u64) {
     table
         .kept_columns

@@ -42,7 +42,8 @@ pub struct TableLineage {
     /// The table's newest jobs that have not been undone, each with the end of its undo window in Unix
     /// milliseconds. A statement that ends those windows names them in a warning.
     pub undo_windows: Vec<(i64, u64)>,
-    /// The `TableInfo::expired_column_count` with which the last rebuild began. No row has values of those columns.
+    /// The `TableInfo::expired_column_count` with which the last rebuild began. No row has values of those
+    /// columns.
     pub erased_columns: u64,
     /// The value that `erased_columns` gets when the running rebuild is published.
     #[serde(skip_serializing_if = "Option::is_none")]

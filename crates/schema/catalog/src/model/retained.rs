@@ -42,8 +42,8 @@ pub struct RetainedColumn {
     /// `fill` is the right value for all newer rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub marker: Option<ColumnId>,
-    /// A column id that no column has. A row with a cell under this id has lost its retained value, because the
-    /// row would otherwise have exceeded the store's size limit. Without the id, no value is evicted.
+    /// A column id that no column has. A row with a cell under this id has lost its retained value, because
+    /// the row would otherwise have exceeded the store's size limit. Without the id, no value is evicted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub eviction_marker: Option<ColumnId>,
     /// The column that receives the values in an undo: the dropped column itself, or a shadow column.
@@ -107,7 +107,8 @@ impl TableInfo {
             .collect()
     }
 
-    /// Returns the number of column ids that are no longer in use. It never falls, because ids are not reused.
+    /// Returns the number of column ids that are no longer in use. It never falls, because ids are not
+    /// reused.
     pub fn expired_column_count(&self) -> u64 {
         let allocated = 1..=self.max_col_id;
         let used = self

@@ -1,7 +1,7 @@
 //! Keeps retained values from failing a write on a store that limits the size of a row.
 //!
-//! Retained values do not count towards the limit. The store's reserve holds the short ones. If the row is still
-//! too large, its longest retained values are *evicted*: each is replaced by a cell under the column's
+//! Retained values do not count towards the limit. The store's reserve holds the short ones. If the row is
+//! still too large, its longest retained values are *evicted*: each is replaced by a cell under the column's
 //! `eviction_marker`. Writers copy that cell to later versions of the row, and an undo fails if it finds one.
 
 use std::cmp::Reverse;
@@ -74,7 +74,8 @@ fn evict(table: &TableInfo, limit: usize, key_bytes: usize, row: &mut Vec<u8>) -
     let mut cells = view.cells().collect::<std::result::Result<Vec<_>, _>>()?;
     candidates.sort_by_key(|(bytes, ..)| Reverse(*bytes));
     for (bytes, id, marker) in candidates {
-        // The other half of the reserve is for the store's overhead, and for a copy of the row with a longer key.
+        // The other half of the reserve is for the store's overhead, and for a copy of the row with a longer
+        // key.
         if size <= limit + ROW_RESERVE_BYTES / 2 {
             break;
         }

@@ -8,7 +8,8 @@ use ilmenite_session::SessionContext;
 
 use crate::ddl_translate::{job_settings, submit, wait_for_end};
 
-/// The maximum number of attempts to release a job's objects. An attempt misses a table that is renamed meanwhile.
+/// The maximum number of attempts to release a job's objects. An attempt misses a table that is renamed
+/// meanwhile.
 const RELEASE_ATTEMPTS: usize = 3;
 
 /// Purges the jobs, and returns their outcomes. Each failure also raises a warning.
