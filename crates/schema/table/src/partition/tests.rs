@@ -11,6 +11,7 @@ fn partitioned(kind: PartitionKind, of: &str, values: &[&[&str]]) -> TableInfo {
     let texts = |values: &[&str]| values.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>();
     let definitions = values.iter().zip(100..).map(|(values, id)| PartitionDefinition {
         id,
+        is_pending: false,
         name: Name::new(format!("p{}", id - 100)),
         less_than: match kind {
             PartitionKind::Range => texts(values),
