@@ -2,6 +2,7 @@
 //! JSON names and encoding.
 
 mod check;
+mod column_default;
 mod event;
 mod foreign_key;
 mod fulltext;
@@ -30,6 +31,7 @@ use ilmenite_types::FieldType;
 use serde::{Deserialize, Deserializer, Serialize};
 
 pub use check::{CheckInfo, Checks};
+pub use column_default::{DefaultKind, current_timestamp_default};
 pub use event::{EventInfo, EventInterval, EventPeriod, EventSchedule, EventStatus, EventUnit};
 pub use foreign_key::{
     ForeignKey, ForeignKeyBackReference, ForeignKeyTarget, ForeignKeys, KeyPath, ReferentialAction,

@@ -1,6 +1,6 @@
 //! Evaluates a column's default once, for existing rows that get the default without being rewritten.
 
-use ilmenite_catalog::{ColumnInfo, TableInfo};
+use ilmenite_catalog::{ColumnInfo, DefaultKind, TableInfo};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::{EvalContext, Expr, StatementFacts, convert_for_column};
 use ilmenite_types::{Datum, Time, TimeKind, TypeCode};
@@ -21,7 +21,7 @@ pub fn default_value_at(
         return Ok(column.default.clone());
     };
     let ty = &column.field_type;
-    if !text.starts_with("CURRENT_TIMESTAMP") {
+    if column.default_kind() != DefaultKind::CurrentTimestamp {
         return match TableExpr::define(table, text, ExprOwner::Default(&column.name.original)) {
             Ok(compiled) if compiled.reads.is_empty() => {
                 Ok(evaluate(column, &compiled.expr, now, zone)?.to_default(ty))

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use ilmenite_alter::{AlterAction, DdlStatement, JobRequest, ProgramAction};
 use ilmenite_binlog::sql_mode_names;
-use ilmenite_catalog::{ColumnInfo, Name, ReplicaDialect, ReverseStream, SchemaView};
+use ilmenite_catalog::{ColumnInfo, DefaultKind, Name, ReplicaDialect, ReverseStream, SchemaView};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_session::NodeServices;
 use ilmenite_source::{BinaryLog, file_number, logged_view_query};
@@ -131,7 +131,7 @@ fn as_procedure(body: &str) -> String {
 /// Returns the database and the new expressions of a CREATE TABLE or ALTER TABLE that has any.
 fn table_expressions(statement: &DdlStatement) -> Option<(&Name, Vec<&str>)> {
     fn of_column(column: &ColumnInfo) -> &str {
-        let default = column.default.as_ref().filter(|_| column.default_is_expr);
+        let default = column.default_kind().expression();
         default.unwrap_or(&column.generated.expression)
     }
     let (schema, mut expressions): (_, Vec<&str>) = match statement {
@@ -153,18 +153,16 @@ fn table_expressions(statement: &DdlStatement) -> Option<(&Name, Vec<&str>)> {
                     Some(of_column(column))
                 }
                 AlterAction::AddCheck(check) => Some(check.condition.as_str()),
-                AlterAction::SetDefault {
-                    default,
-                    is_expr: true,
-                    ..
-                } => default.as_deref(),
+                AlterAction::SetDefault { default, is_expr, .. } => {
+                    DefaultKind::new(default.as_deref(), *is_expr).expression()
+                }
                 _ => None,
             });
             (&table.schema, texts.collect())
         }
         _ => return None,
     };
-    expressions.retain(|text| !text.is_empty() && !text.starts_with("CURRENT_TIMESTAMP"));
+    expressions.retain(|text| !text.is_empty());
     (!expressions.is_empty()).then_some((schema, expressions))
 }
 

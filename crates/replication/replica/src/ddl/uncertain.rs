@@ -72,10 +72,8 @@ impl Follower<'_> {
             return false;
         };
         // Many of MariaDB's functions format their results differently from MySQL's.
-        let calls_function = |text: &str| text.contains('(') && !text.starts_with("CURRENT_TIMESTAMP");
-        self.settings.is_mariadb()
-            && column.default_is_expr
-            && column.default.as_deref().is_some_and(calls_function)
+        let expression = column.default_kind().expression();
+        self.settings.is_mariadb() && expression.is_some_and(|text| text.contains('('))
     }
 }
 

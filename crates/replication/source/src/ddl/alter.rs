@@ -14,7 +14,7 @@ use std::sync::Arc;
 use ilmenite_alter::AlterAction;
 use ilmenite_alter::schema::rename_constraints;
 use ilmenite_auth::quote::quoted;
-use ilmenite_catalog::{ColumnInfo, TableInfo};
+use ilmenite_catalog::{ColumnInfo, DefaultKind, TableInfo};
 use ilmenite_ddl::Job;
 use ilmenite_infoschema::default_text;
 use ilmenite_infoschema::show::partition_by;
@@ -285,7 +285,7 @@ fn with_fixed_defaults(old: &MysqlTable, new: &MysqlTable) -> MysqlTable {
         let is_repeatable = compiled.is_ok_and(|made| {
             !made.reads.is_empty() || (!is_instant && made.expr.depends_on_session(&[]).is_none())
         });
-        if is_repeatable && !text.starts_with("CURRENT_TIMESTAMP") {
+        if is_repeatable && column.default_kind() != DefaultKind::CurrentTimestamp {
             continue;
         }
         (column.default, column.default_is_expr) = (column.origin_default.clone(), false);

@@ -5,7 +5,9 @@
 //! the roles: writers then maintain the replaced columns and indexes for the previous definition, until
 //! `drop_step` has removed them. `docs/internals/column-and-partition-changes.md` has the correctness argument.
 
-use ilmenite_catalog::{ColumnInfo, ColumnReplacement, ColumnTransition, IndexInfo, SchemaState, TableInfo};
+use ilmenite_catalog::{
+    ColumnInfo, ColumnReplacement, ColumnTransition, DefaultKind, IndexInfo, SchemaState, TableInfo,
+};
 use ilmenite_table::{BackConversion, newest_column};
 use ilmenite_types::{DateFlags, Datum, FieldFlags, FieldType, TypeCode};
 
@@ -164,12 +166,10 @@ fn can_maintain_replaced(after: &TableInfo, old: &ColumnInfo, new: &ColumnInfo) 
         return Ok(false);
     }
     // An INSERT that omits the column must succeed, so the old type must accept the new default.
-    Ok(match &new.default {
-        None => true,
-        Some(text) if new.default_is_expr => {
-            old.default == new.default || text.starts_with("CURRENT_TIMESTAMP")
-        }
-        Some(text) => {
+    Ok(match new.default_kind() {
+        DefaultKind::None | DefaultKind::CurrentTimestamp => true,
+        DefaultKind::Expression(_) => old.default == new.default,
+        DefaultKind::Literal(text) => {
             let default = Datum::parse_default(text, &new.field_type, DateFlags::ANY).ok();
             let pair = BackConversion::for_column(after, old)?.zip(default);
             pair.is_some_and(|(conversion, default)| conversion.convert(&default).is_some())

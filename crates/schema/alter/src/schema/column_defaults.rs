@@ -15,15 +15,12 @@ use super::expressions::names_read;
 use super::subjob::SubJob;
 use crate::error::{DdlError, Result};
 
-/// Returns the text of the column's DEFAULT if it is an expression other than CURRENT_TIMESTAMP.
-fn default_text(column: &ColumnInfo) -> Option<&str> {
-    let text = column.default.as_deref().filter(|_| column.default_is_expr);
-    text.filter(|text| !text.starts_with("CURRENT_TIMESTAMP"))
-}
-
 fn compile(table: &TableInfo, column: &ColumnInfo) -> Result<Option<TableExpr>> {
     let owner = ExprOwner::Default(&column.name.original);
-    let compiled = default_text(column).map(|text| TableExpr::define(table, text, owner));
+    let compiled = column
+        .default_kind()
+        .expression()
+        .map(|text| TableExpr::define(table, text, owner));
     Ok(compiled.transpose()?)
 }
 
@@ -32,7 +29,7 @@ fn compile(table: &TableInfo, column: &ColumnInfo) -> Result<Option<TableExpr>> 
 pub(super) fn check_defaults(before: &TableInfo, after: &TableInfo) -> Result<()> {
     for column in after
         .public_columns()
-        .filter(|column| default_text(column).is_some())
+        .filter(|column| column.default_kind().expression().is_some())
     {
         if let Some(old) = before
             .column_by_id(column.id)
@@ -51,7 +48,8 @@ pub(super) fn check_defaults(before: &TableInfo, after: &TableInfo) -> Result<()
         let reads = compile(after, column)?
             .map(|compiled| compiled.reads)
             .unwrap_or_default();
-        let is_computed = |read: &ColumnInfo| read.is_generated() || default_text(read).is_some();
+        let is_computed =
+            |read: &ColumnInfo| read.is_generated() || read.default_kind().expression().is_some();
         if reads
             .iter()
             .any(|at| *at >= column.offset && is_computed(&after.columns[*at]))

@@ -1,6 +1,8 @@
 //! Translates column definitions into `ColumnInfo` and enforces MySQL's limits.
 
-use ilmenite_catalog::{CheckInfo, ColumnInfo, GeneratedColumnInfo, Name, SchemaState};
+use ilmenite_catalog::{
+    CheckInfo, ColumnInfo, GeneratedColumnInfo, Name, SchemaState, current_timestamp_default,
+};
 use ilmenite_types::{Charset, Collation, DateFlags, Datum, FieldFlags, FieldType, TypeCode};
 
 use ilmenite_error::{Error, Result, code};
@@ -203,10 +205,7 @@ pub(super) fn default_of(
         let fits = matches!(field_type.tp, TypeCode::DateTime | TypeCode::Timestamp)
             && fsp == field_type.decimal.max(0) as u64;
         return if fits {
-            Ok(ColumnDefault::Expression(match fsp {
-                0 => "CURRENT_TIMESTAMP".into(),
-                fsp => format!("CURRENT_TIMESTAMP({fsp})"),
-            }))
+            Ok(ColumnDefault::Expression(current_timestamp_default(fsp).into()))
         } else {
             Err(invalid())
         };
@@ -263,7 +262,9 @@ pub(super) fn default_of(
             let number = bytes.iter().fold(0u64, |n, b| n << 8 | u64::from(*b));
             number.to_string().into_bytes()
         }
-        (Literal::Number(digits), _) => digits.clone().into_bytes(),
+        (Literal::Number(digits), _) => members_by_number(digits, field_type)
+            .unwrap_or_else(|| digits.clone())
+            .into_bytes(),
         (Literal::Introduced(bytes, charset), _)
             if has_characters && !charset.default_collation().is_binary() =>
         {
@@ -285,6 +286,18 @@ pub(super) fn default_of(
     };
     let text = datum.to_default(field_type).unwrap_or_default();
     Ok(ColumnDefault::Literal(text))
+}
+
+/// Returns the members of an ENUM or SET type that an integer selects, as a position or as a bit mask. As in an
+/// INSERT, that takes precedence over a member whose text is the same number.
+fn members_by_number(digits: &str, field_type: &FieldType) -> Option<String> {
+    let (members, number) = (field_type.elems.as_ref()?, digits.parse::<u64>().ok()?);
+    if field_type.tp == TypeCode::Enum {
+        return members.get(number.checked_sub(1)? as usize).cloned();
+    }
+    let selected = (0..members.len()).filter(|bit| number >> bit & 1 == 1);
+    let selected = Vec::from_iter(selected.map(|bit| members[bit].as_str()));
+    (selected.len() == number.count_ones() as usize).then(|| selected.join(","))
 }
 
 /// Calls `change` with the database of each sequence whose next value a default expression takes.

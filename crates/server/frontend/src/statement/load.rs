@@ -272,9 +272,7 @@ pub(crate) async fn why_no_import(
 ) -> Result<Option<&'static str>> {
     // An import runs outside the session, so it cannot use the session's variables and sequences, which a
     // default expression might also reference.
-    let is_now = |default: &str| default.to_uppercase().starts_with("CURRENT_TIMESTAMP");
-    let is_own =
-        |column: &ColumnInfo| column.default_is_expr && !column.default.as_deref().is_some_and(is_now);
+    let is_own = |column: &ColumnInfo| column.default_kind().expression().is_some();
     let is_plain = load.assignments.is_empty()
         && load.partitions.is_empty()
         && load

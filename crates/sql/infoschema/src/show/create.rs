@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use ilmenite_auth::quote::{authorization, identifier, quoted};
-use ilmenite_catalog::{CheckInfo, ColumnInfo, SequenceInfo, TableInfo, ViewCheck, ViewInfo};
+use ilmenite_catalog::{CheckInfo, ColumnInfo, DefaultKind, SequenceInfo, TableInfo, ViewCheck, ViewInfo};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{SHOWN_TABLE_OPTIONS, TableName};
 use ilmenite_plan::{Privilege, virtual_schema};
@@ -324,8 +324,9 @@ pub fn column_line(column: &ColumnInfo, table_collation: Option<&str>, zone: &Ti
     }
     let auto_increment = ty.flags.has(FieldFlags::AUTO_INCREMENT);
     let dropped = ty.flags.has(FieldFlags::NO_DEFAULT_VALUE);
+    let is_now = column.default_kind() == DefaultKind::CurrentTimestamp;
     match default_text(column, zone) {
-        Some(text) if column.default_is_expr && (is_now(&text) || is_next_value(&text)) => {
+        Some(text) if is_now || (column.default_is_expr && is_next_value(&text)) => {
             let _ = write!(line, " DEFAULT {text}");
         }
         Some(text) if column.default_is_expr => {
@@ -370,10 +371,6 @@ pub fn column_line(column: &ColumnInfo, table_collation: Option<&str>, zone: &Ti
 /// not valid UTF-8.
 fn is_hexadecimal(column: &ColumnInfo, text: &str) -> bool {
     column.field_type.is_binary_string() && column.default.as_deref() != Some(text)
-}
-
-fn is_now(text: &str) -> bool {
-    text.starts_with("CURRENT_TIMESTAMP")
 }
 
 pub fn check_line(check: &CheckInfo) -> String {

@@ -1,6 +1,6 @@
 //! Plans the clauses that revert a job's changes to columns.
 
-use ilmenite_catalog::{ColumnId, ColumnInfo};
+use ilmenite_catalog::{ColumnId, ColumnInfo, DefaultKind, current_timestamp_default};
 use ilmenite_types::{DateFlags, Datum, FieldFlags, FieldType, TypeCode};
 
 use super::merge::{Merge, Versions};
@@ -196,6 +196,7 @@ impl Merge<'_> {
 /// Adapts the default of a column whose attributes come from different statements. Returns `None` if the
 /// attributes are incompatible.
 pub(super) fn reconcile_default(column: &mut ColumnInfo) -> Option<()> {
+    let is_now = column.default_kind() == DefaultKind::CurrentTimestamp;
     let (is_generated, ty) = (column.is_generated(), &mut column.field_type);
     let is_auto_increment = ty.flags.has(FieldFlags::AUTO_INCREMENT);
     let updates = ty.flags.has(FieldFlags::ON_UPDATE_NOW);
@@ -212,12 +213,9 @@ pub(super) fn reconcile_default(column: &mut ColumnInfo) -> Option<()> {
             }
             column.default = value.to_default(ty);
         }
-        Some(text) if text.starts_with("CURRENT_TIMESTAMP") => {
-            column.default = Some(match ty.decimal {
-                _ if !has_time => return None,
-                digits @ 1.. => format!("CURRENT_TIMESTAMP({digits})"),
-                _ => "CURRENT_TIMESTAMP".to_owned(),
-            });
+        Some(_) if is_now => {
+            let digits = has_time.then_some(ty.decimal.max(0) as u64)?;
+            column.default = Some(current_timestamp_default(digits).to_owned());
         }
         _ => {}
     }

@@ -152,11 +152,7 @@ impl Replica {
 
     fn column(&self, column: &ColumnInfo) -> Vec<String> {
         let (ty, name) = (&column.field_type, &column.name);
-        let is_now = column
-            .default
-            .as_ref()
-            .is_some_and(|text| text.starts_with("CURRENT_TIMESTAMP"));
-        let has_expression = column.default_is_expr && !is_now;
+        let has_expression = column.default_kind().expression().is_some();
         let is_document_id = name.original == "FTS_DOC_ID" && ty.tp == TypeCode::LongLong && ty.is_not_null();
         let is_reserved = ["db_row_id", "db_trx_id", "db_roll_ptr", "fts_doc_id"].contains(&&*name.lower);
         let counts_floats =
