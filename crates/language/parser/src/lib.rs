@@ -159,6 +159,15 @@ fn parse_within(text: &[u8], mode: LexMode, held: &mut MemoryReservation) -> Res
     Ok(statements)
 }
 
+/// Returns whether the first statement of `text` is valid as far as it goes, but ends too early.
+pub fn is_incomplete(text: &[u8], mode: LexMode) -> bool {
+    let Ok(lexed) = lexer::tokenize(text, mode, &mut || true) else {
+        return false;
+    };
+    let parsed = parse_next(&mut Cursor::new(text, &lexed, mode));
+    matches!(parsed, Err(cursor::ParseFailure::At(offset)) if offset >= text.len())
+}
+
 /// Parses the statement at the cursor. A lone comment does nothing, and white space alone is not a statement.
 fn parse_next(c: &mut Cursor) -> Parse<Option<ParsedStatement>> {
     if c.at_end() {

@@ -105,12 +105,10 @@ fn forward_state(phase: Phase, status: Option<&Status>) -> (StreamState, Option<
     };
     let (receives, applies) = (status.config.receive, status.config.apply);
     match (&status.applier_error, &status.receiver_error) {
-        (Some(error), _) if TABLE_ERRORS.contains(&error.code) && !error.message.contains("recopy") => {
-            stopped(&format!(
-                "{}; to copy the table again, run ilmenite migrate recopy DB.TABLE",
-                error.message
-            ))
-        }
+        (Some(error), _) if TABLE_ERRORS.contains(&error.code) => stopped(&format!(
+            "{}; to copy the table again, run ilmenite migrate recopy DB.TABLE",
+            error.message
+        )),
         (Some(error), _) => stopped(&error.message),
         (_, Some(error)) if !receives => stopped(&error.message),
         _ if (needs_receiver && !receives) || (needs_applier && !applies) => {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ilmenite_base::ErrorClass;
-use ilmenite_error::{Error, Result};
+use ilmenite_error::{Error, Result, code};
 use ilmenite_formats::{ScriptPiece, ScriptReader};
 use ilmenite_parser::{SourceTokenKind, Statement, Statements, source_tokens};
 use ilmenite_session::SessionContext;
@@ -121,9 +121,7 @@ impl<'t> StatementReader<'t> {
                 .decode_statement(&self.text[range.clone()], !mode.no_backslash_escapes);
             let parsed = ctx.engine.parses.parse(&text, mode, &ctx.memory);
             let is_incomplete = self.pieces.splits_at_semicolons()
-                && parsed
-                    .as_ref()
-                    .is_err_and(|error| error.message.contains("near '' at line"))
+                && parsed.as_ref().is_err_and(|error| error.code == code::syntax)
                 && *is_program.get_or_insert_with(|| {
                     let tokens = source_tokens(&text[..text.len().min(QUOTED_BYTES)], mode);
                     let kinds = ["PROCEDURE", "FUNCTION", "TRIGGER", "EVENT"];
@@ -131,7 +129,8 @@ impl<'t> StatementReader<'t> {
                         .iter()
                         .take_while(|token| !token.is("TABLE") && !token.is("DROP"));
                     head.any(|token| kinds.iter().any(|kind| token.is(kind)))
-                });
+                })
+                && ilmenite_parser::is_incomplete(&text, mode);
             match is_incomplete.then(|| self.pieces.next_piece(!mode.no_backslash_escapes)) {
                 Some(Ok(Some(next))) => range.end = next.range.end,
                 _ => return parsed,
