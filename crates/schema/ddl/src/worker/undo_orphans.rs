@@ -1,11 +1,12 @@
 //! Keeps an undo that rewrites a foreign key's column from leaving child rows without a parent.
 //!
 //! Writers enforce a foreign key only on the published values, so the new values are validated in the publish
-//! step, under its table lock. The lock also excludes the writers of the related tables.
+//! step. That step runs twice: once before it has its table lock, and once under the lock, which excludes every
+//! statement that can change the relation. The first run validates all rows, and the second a limited number.
 
 use ilmenite_alter::schema::SubJob;
-use ilmenite_alter::{DdlError, JobId, Result};
-use ilmenite_catalog::{ColumnId, TableId};
+use ilmenite_alter::{DdlError, JobWarning, Result};
+use ilmenite_catalog::{ColumnId, LockMode, TableId};
 use ilmenite_codec::key::{decode_record_handle, record_range};
 use ilmenite_error::code;
 use ilmenite_store::{KeyRange, KvBatch};
@@ -13,17 +14,16 @@ use ilmenite_table::{OrphanRowFinder, stored_scan_options};
 
 use super::step::Step;
 
-/// The maximum number of rows of one child table that are validated, which bounds the duration of the lock.
-const MAX_CHILD_ROWS: usize = 100_000;
+/// The maximum number of rows of one child table that are validated under the lock, which bounds its duration.
+const MAX_LOCKED_ROWS: usize = 100_000;
 
 impl Step<'_> {
     /// Fails if the job is an undo, and the definitions that the step has written leave an orphan.
     pub(super) async fn check_undo_leaves_no_orphan(&mut self) -> Result<()> {
         let target = self.job.undo_target.as_ref();
-        let Some(undone) = target.filter(|target| target.checks_foreign_keys && !self.is_dry_run) else {
+        if self.is_dry_run || !target.is_some_and(|target| target.checks_foreign_keys) {
             return Ok(());
-        };
-        let undone = undone.job;
+        }
         let shadows = self
             .job
             .subjobs
@@ -41,12 +41,12 @@ impl Step<'_> {
         let own = own.map(|key| (table.id, key.id));
         for (child, key) in Vec::from_iter(own.chain(children.map(|key| (key.child.table, key.foreign_key))))
         {
-            self.check_children(undone, child, key).await?;
+            self.check_children(child, key).await?;
         }
         Ok(())
     }
 
-    async fn check_children(&mut self, undone: JobId, child: TableId, key: i64) -> Result<()> {
+    async fn check_children(&mut self, child: TableId, key: i64) -> Result<()> {
         let Some((schema, child)) = self.names.find_by_id(self.txn, child).await? else {
             return Ok(());
         };
@@ -54,6 +54,8 @@ impl Step<'_> {
         let Some((mut finder, key)) = finder.zip(child.foreign_keys.by_id(key)) else {
             return Ok(());
         };
+        let parent = self.names.find_by_id(self.txn, key.parent_key().table).await?;
+        let is_locked = !self.names.locks.held(LockMode::Write).is_empty();
         let (store, ts) = (self.txn.store(), self.txn.start_ts());
         let (mut batch, mut count) = (KvBatch::new(), 0);
         for id in child.physical_ids() {
@@ -61,18 +63,29 @@ impl Step<'_> {
             let mut scan = store.scan(KeyRange::new(start, end), ts, stored_scan_options())?;
             while scan.next_batch(&mut batch).await? {
                 count += batch.len();
-                if count > MAX_CHILD_ROWS {
-                    let reason = format!(
-                        "it rewrites a column of foreign key '{}', which cannot be validated for more than \
-                         {MAX_CHILD_ROWS} rows; drop the foreign key first, or set foreign_key_checks = 0",
-                        key.name
-                    );
-                    return Err(DdlError::CannotUndo { id: undone, reason });
+                if is_locked && count > MAX_LOCKED_ROWS {
+                    self.job.warnings.push(JobWarning {
+                        code: code::no_referenced_row,
+                        message: format!(
+                            "Table '{}' is too large to validate under a lock, so rows that were written during \
+                             the undo's last step were not validated against foreign key '{}'",
+                            child.name, key.name
+                        ),
+                    });
+                    return Ok(());
                 }
                 let rows = batch
                     .iter()
                     .map(|(key, row)| Ok((decode_record_handle(key)?, row.to_vec().into())));
-                let orphans = finder.all(store, ts, &rows.collect::<Result<Vec<_>>>()?).await?;
+                let rows = rows.collect::<Result<Vec<_>>>()?;
+                let mut orphans = finder.all(store, ts, &rows).await?;
+                if let Some((_, parent)) = &parent {
+                    orphans.extend(
+                        finder
+                            .first_in_own_collation((parent, key.id), store, ts, &rows)
+                            .await?,
+                    );
+                }
                 if let Some(orphan) = orphans.iter().find(|orphan| orphan.foreign_key == key.id) {
                     let error = DdlError::no_referenced_row(&schema.name.original, &child.name, key);
                     return Err(DdlError::Expression {

@@ -39,19 +39,10 @@ impl<'w> ChildRowSearch<'w> {
             ))
         };
         let link = links.nth(at).ok_or_else(missing)?;
-        let index = match link.other.path {
-            KeyPath::Unique(id) | KeyPath::Index(id) => {
-                let index = child
-                    .index_by_id(id)
-                    .ok_or_else(ilmenite_error::Error::schema_changed)?;
-                Some(IndexCodec::new(child, index)?)
-            }
-            _ => None,
-        };
         Ok(ChildRowSearch {
             link,
             encoder: link.encoder()?,
-            index,
+            index: path_codec(child, link.other.path)?,
             columns: referencing_columns(child, &parent.table.foreign_keys.referred_by[at])?,
         })
     }
@@ -97,13 +88,29 @@ impl ChildRowKeys<'_> {
         if !self.scan.next_batch(&mut self.batch).await? {
             return Ok(None);
         }
-        let mut keys = Vec::with_capacity(self.batch.len());
-        for (entry, value) in self.batch.iter() {
-            keys.push(match self.index {
-                Some(index) => key::record_key_beside(entry, index.handle_of(entry, value)?.as_ref()).into(),
-                None => Bytes::copy_from_slice(entry),
-            });
-        }
-        Ok(Some(keys))
+        record_keys(self.index, &self.batch).map(Some)
     }
+}
+
+/// Returns the codec of the index of `table` that `path` uses, or `None` if it uses the record keys.
+pub(super) fn path_codec(table: &TableInfo, path: KeyPath) -> Result<Option<IndexCodec>> {
+    let (KeyPath::Unique(id) | KeyPath::Index(id)) = path else {
+        return Ok(None);
+    };
+    let index = table
+        .index_by_id(id)
+        .ok_or_else(ilmenite_error::Error::schema_changed)?;
+    IndexCodec::new(table, index).map(Some)
+}
+
+/// Returns the record keys for a batch of entries of `index`, or for a batch of rows if there is no index.
+pub(super) fn record_keys(index: Option<&IndexCodec>, batch: &KvBatch) -> Result<Vec<Bytes>> {
+    let mut keys = Vec::with_capacity(batch.len());
+    for (entry, value) in batch.iter() {
+        keys.push(match index {
+            Some(index) => key::record_key_beside(entry, index.handle_of(entry, value)?.as_ref()).into(),
+            None => Bytes::copy_from_slice(entry),
+        });
+    }
+    Ok(keys)
 }

@@ -3,13 +3,15 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use ilmenite_catalog::{SchemaState, TableInfo};
+use ilmenite_catalog::{ForeignKeyBackReference, KeyPath, SchemaState, TableInfo};
+use ilmenite_codec::key::decode_record_handle;
 use ilmenite_codec::{HandleRef, IndexEncoder, RowDecoder};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Timestamp};
 
-use super::foreign_key::{ForeignKeyLink, ForeignKeySide};
+use super::child_search::{path_codec, record_keys};
+use super::foreign_key::{ForeignKeyLink, ForeignKeySide, foreign_key_layout};
 use crate::duplicate::values_text;
-use crate::encoding::{handle_layout, row_column};
+use crate::encoding::{IndexCodec, handle_layout, row_column};
 use crate::error::Result;
 
 /// A child row whose parent row does not exist.
@@ -97,6 +99,59 @@ impl OrphanRowFinder {
         found.into_iter().map(describe).collect()
     }
 
+    /// Returns the first row that equals no row of `parent` in the child's own collations. They differ from the
+    /// parent's, in which `all` compares, only while the two tables are converted one after the other.
+    pub async fn first_in_own_collation(
+        &mut self,
+        (parent, foreign_key): (&TableInfo, i64),
+        store: &StoreRef,
+        ts: Timestamp,
+        rows: &[(HandleRef<'_>, Bytes)],
+    ) -> Result<Option<Orphan>> {
+        let key = self
+            .table
+            .foreign_keys
+            .by_id(foreign_key)
+            .filter(|key| !key.parent_types.is_empty());
+        let mut back_references = parent.foreign_keys.referred_by.iter();
+        let back = back_references.find(|r| (r.child.table, r.foreign_key) == (self.table.id, foreign_key));
+        let link = self
+            .links
+            .iter_mut()
+            .find(|(link, _)| link.foreign_key == foreign_key);
+        let (Some(key), Some(back), Some((link, lookup))) = (key, back, link) else {
+            return Ok(None);
+        };
+        let columns = Vec::from_iter(
+            key.columns_in(&self.table)
+                .into_iter()
+                .flatten()
+                .map(|column| column.id),
+        );
+        let mut own = IndexEncoder::new(&foreign_key_layout(&self.table, &columns, &[], parent.id)?)?;
+        let mut parents = ParentKeys::new(parent, link.other.path, back)?;
+        let (mut matched, mut wanted, mut prefix) = (BTreeSet::new(), Vec::new(), Vec::new());
+        for (row, (handle, stored)) in rows.iter().enumerate() {
+            wanted.clear();
+            if !own.encode_row_key(stored, *handle, &mut wanted)? || matched.contains(&wanted) {
+                continue;
+            }
+            prefix.clear();
+            lookup.encode_row_key(stored, *handle, &mut prefix)?;
+            link.to_lookup_key(&mut prefix);
+            if !parents.contains(store, ts, &prefix, &wanted).await? {
+                let values = self.values(foreign_key, *handle, stored)?;
+                return Ok(Some(Orphan {
+                    row,
+                    foreign_key,
+                    values,
+                }));
+            }
+            matched.insert(wanted.clone());
+        }
+        Ok(None)
+    }
+
     fn values(&self, foreign_key: i64, handle: HandleRef<'_>, stored: &Bytes) -> Result<String> {
         let key = self.table.foreign_keys.by_id(foreign_key);
         let columns = key
@@ -111,6 +166,49 @@ impl OrphanRowFinder {
         Ok(values_text(
             columns.iter().map(|column| &column.field_type).zip(&values),
         ))
+    }
+}
+
+/// The referenced keys of a parent's rows, encoded in a child's collations.
+struct ParentKeys {
+    /// The codec of the index that finds the rows, or `None` if they are found by their record keys.
+    index: Option<IndexCodec>,
+    encoder: IndexEncoder,
+}
+
+impl ParentKeys {
+    fn new(parent: &TableInfo, path: KeyPath, link: &ForeignKeyBackReference) -> Result<Self> {
+        let layout = foreign_key_layout(parent, &link.columns, &link.child_types, parent.id)?;
+        Ok(ParentKeys {
+            index: path_codec(parent, path)?,
+            encoder: IndexEncoder::new(&layout)?,
+        })
+    }
+
+    /// Returns whether one of the rows that the lookup key `prefix` finds has the key `wanted`.
+    async fn contains(
+        &mut self,
+        store: &StoreRef,
+        ts: Timestamp,
+        prefix: &[u8],
+        wanted: &[u8],
+    ) -> Result<bool> {
+        let mut scan = store.scan(KeyRange::prefix(prefix), ts, ScanOptions::default())?;
+        let (mut batch, mut key) = (KvBatch::new(), Vec::new());
+        while scan.next_batch(&mut batch).await? {
+            for record in record_keys(self.index.as_ref(), &batch)? {
+                let Some(stored) = store.get(&record, ts).await? else {
+                    continue;
+                };
+                key.clear();
+                self.encoder
+                    .encode_row_key(&stored, decode_record_handle(&record)?, &mut key)?;
+                if key == wanted {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 }
 

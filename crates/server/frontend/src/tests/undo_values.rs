@@ -377,13 +377,15 @@ async fn an_undo_leaves_no_orphan() {
         "SET foreign_key_checks = 1; INSERT INTO t VALUES (1, 'abc'), (2, 'ABC')",
     )
     .await;
-    undone(a, &child).await;
-    let refused = undo_of(a, &parent).await;
-    assert!(
-        refused.contains("1452") && refused.contains("'ABC' would have no parent"),
-        "{refused}"
-    );
+    for job in [&child, &parent] {
+        let refused = undo_of(a, job).await;
+        assert!(
+            refused.contains("1452") && refused.contains("'ABC' would have no parent"),
+            "{refused}"
+        );
+    }
     ok(a, "DELETE FROM t WHERE id = 2").await;
+    undone(a, &child).await;
     assert_eq!(undone(a, &parent).await, ["abc"]);
     node.stop().await;
 }
@@ -464,7 +466,10 @@ async fn explain_previews_several_undos_and_what_they_break() {
     );
     assert_eq!(rows(a, "SELECT c + extra FROM t").await, ["5"]);
     assert_eq!(undo_of(a, &added).await, "successful");
-    fails(a, &format!("EXPLAIN ADMIN UNDO DDL JOBS {added}")).await;
+    assert_eq!(
+        fails(a, &format!("EXPLAIN ADMIN UNDO DDL JOBS {added}")).await,
+        8290
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
