@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ilmenite_catalog::{TableId, TableInfo, TableRef};
+use ilmenite_catalog::{SchemaState, TableId, TableInfo, TableRef};
 use ilmenite_storage_testing::memory_store::{LockRefusal, MemoryStoreModel, Versions};
 use ilmenite_store::{
     Check, CommitRequest, Error, GcHold, KeyRange, LockRequest, LockedKeys, Mutation, Region, Result,
@@ -79,6 +79,9 @@ pub struct SimStoreState {
 pub struct SchemaChange {
     pub table_id: TableId,
     pub commit_ts: Timestamp,
+    /// The definition that preceded `before`.
+    earlier: Option<TableInfo>,
+    starts_rollback: bool,
     pub before: Option<TableInfo>,
     pub now: Option<TableInfo>,
 }
@@ -91,8 +94,34 @@ impl SchemaChange {
         let was_before_job = held
             .zip(self.now.as_ref())
             .is_some_and(|(held, now)| only_keeps_more(held, now));
-        is(&self.now) || is(&self.before) || was_before_job
+        is(&self.now) || is(&self.before) || was_before_job || (self.starts_rollback && is(&self.earlier))
     }
+}
+
+/// Returns whether the last of `versions` is one rollback step away from both of the two before it. All three then
+/// have the same public data, and the last one only deletes from the indexes that were being added.
+fn ends_in_rollback(versions: &[Option<TableInfo>]) -> bool {
+    let [.., Some(earlier), Some(before), Some(now)] = versions else {
+        return false;
+    };
+    let indexes = |table: &TableInfo, public: bool| {
+        let wanted = table
+            .indexes
+            .iter()
+            .filter(|index| (index.state == SchemaState::Public) == public);
+        Vec::from_iter(wanted.map(|index| index.id))
+    };
+    let has_same_data = |table: &TableInfo| {
+        indexes(table, true) == indexes(now, true) && table.physical_ids().eq(now.physical_ids())
+    };
+    let mut states = now.indexes.iter().map(|index| index.state);
+    let added = indexes(now, false);
+    (before.repartition_target.is_some() || !added.is_empty())
+        && now.repartition_target.is_none()
+        && added == indexes(before, false)
+        && states.all(|state| matches!(state, SchemaState::Public | SchemaState::DeleteOnly))
+        && has_same_data(earlier)
+        && has_same_data(before)
 }
 
 /// Returns whether the table definition `held` differs from `now` only by having more indexes that were
@@ -302,8 +331,11 @@ impl SimStoreState {
         let now: Option<TableInfo> = value.and_then(|raw| serde_json::from_slice(raw).ok());
         let versions = self.tables.entry(table_id).or_default();
         let before = versions.last().cloned().flatten();
+        let earlier = versions.iter().nth_back(1).cloned().flatten();
         versions.push(now.clone());
         Some(SchemaChange {
+            earlier,
+            starts_rollback: ends_in_rollback(versions),
             table_id,
             commit_ts,
             before,
@@ -323,11 +355,14 @@ impl SimStoreState {
         versions.flatten().cloned().map(TableRef::new).collect()
     }
 
-    /// Returns whether `table` is the newest or the second newest definition of its table.
+    /// Returns whether `table` is at most one step away from the newest definition of its table.
     fn is_recent(&self, table: &TableInfo) -> bool {
         let versions = self.tables.get(&table.id).map_or(&[][..], |v| v);
         let held = outline(table);
-        let mut recent = versions.iter().rev().take(2);
+        let mut recent = versions
+            .iter()
+            .rev()
+            .take(2 + usize::from(ends_in_rollback(versions)));
         let newest = versions.last().and_then(Option::as_ref);
         recent.any(|v| v.as_ref().is_some_and(|v| outline(v) == held))
             || newest.is_some_and(|now| only_keeps_more(table, now))

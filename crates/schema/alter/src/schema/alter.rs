@@ -296,11 +296,16 @@ pub fn rollback_alter(table: &mut TableInfo, subjobs: &[SubJob]) {
     end_type_changes(table);
     end_checks(table, subjobs);
     abandon_retention(table);
-    let is_added = |id| subjobs.iter().any(|subjob| subjob.added_column() == Some(id));
+    let is_added = |column: &ColumnInfo| {
+        (column.generated.hidden && column.state != SchemaState::Public)
+            || subjobs
+                .iter()
+                .any(|subjob| subjob.added_column() == Some(column.id))
+    };
     for column in table
         .columns
         .iter_mut()
-        .filter(|column| column.is_generated() && is_added(column.id))
+        .filter(|column| column.is_generated() && is_added(column))
     {
         // Writers tolerate a value that they cannot compute for a column in this state.
         (column.state, column.transition) =

@@ -93,8 +93,14 @@ impl Worker {
             step.lock(&needed).await?;
         }
         let version = step.finish().await?;
-        if let Some((version, tables)) = version {
+        if let Some((version, mut tables)) = version {
             job.last_schema_version = version;
+            if action == StepAction::BeginRollback {
+                // The wait for the previous version may have been skipped, so the next wait includes it.
+                tables.append(&mut job.changed_tables);
+                tables.sort_unstable();
+                tables.dedup();
+            }
             job.changed_tables = tables;
             // The job need not wait for a schema version that restores the schema from before the job. It
             // does wait if that version only releases locks, because other sessions stay blocked until their

@@ -132,15 +132,23 @@ impl Worker {
             self.write(stored, next, term, StepAction::JobOnly).await?;
             return Ok(DriverControl::Next);
         }
-        self.wait_for_next_step(stored, term, live, waits, interrupt)
-            .await?;
+        // The first step of a rollback does not wait for the previous version, so that a blocked job enforces
+        // nothing. Its definition is one rollback step away from that version too. An import has no rules to lift.
         if job.state == JobState::Cancelling {
-            next.error.get_or_insert(DdlError::JobCancelled);
+            if job.statement.imports() {
+                self.wait_for_next_step(stored, term, live, waits, interrupt)
+                    .await?;
+            }
+            let error = next.error.get_or_insert(DdlError::JobCancelled);
+            // The further steps wait for the transactions that caused a timeout, so the client gets its error now.
+            next.is_outcome_ready |= matches!(error, DdlError::LockWaitTimeout);
             self.stop_tasks(job, &DdlError::JobCancelled, term, interrupt)
                 .await?;
             self.write(stored, next, term, StepAction::BeginRollback).await?;
             return Ok(DriverControl::Next);
         }
+        self.wait_for_next_step(stored, term, live, waits, interrupt)
+            .await?;
         self.check_load_is_awaited(job).await?;
         next.retry = None;
         if next.real_start_ts.0 == 0 {

@@ -78,10 +78,6 @@ impl Worker {
             _ if next.rollback() != Rollback::Impossible => {
                 next.state = JobState::Cancelling;
                 next.error = Some(DdlError::LockWaitTimeout);
-                // If new indexes must be removed one schema state at a time, the rollback has to wait for the
-                // same blocking transactions. The client then gets its error now, before the rollback ends.
-                // In all other cases the rollback is immediate.
-                next.is_outcome_ready = next.rollback() == Rollback::Stepwise;
             }
             _ => {
                 let note = Error::ddl_outlasted(next.id);

@@ -224,10 +224,13 @@ async fn cancelling_job_still_reports_the_blocking_connection() {
     first.clear();
     comments_with(&node, id, "connection 43").await;
     assert!(node.ddl.cancel(&[id]).await[0].1.is_ok());
-    until(&node, id, "cancelling", |job| job.state == JobState::Cancelling).await;
+    until(&node, id, "rolling back", |job| {
+        job.state == JobState::RollingBack
+    })
+    .await;
     tokio::time::sleep(Duration::from_millis(300)).await;
     let row = comments_with(&node, id, "connection 43").await;
-    assert_eq!(row.state, "cancelling");
+    assert_eq!(row.state, "rollingback");
     assert_eq!(node.ddl.blockers().await.unwrap()[0].blocker.connection_id, 43);
     second.clear();
     assert_eq!(node.wait(id).await.unwrap_err().code(), 8214);
