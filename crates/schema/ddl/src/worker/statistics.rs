@@ -36,6 +36,7 @@ impl Worker {
     }
 
     /// Analyzes the shadow columns that replace columns with statistics. The rows must have been rewritten.
+    /// If they have been copied under another table id, analyzes the copy's columns instead.
     pub(super) async fn analyze_rewritten_columns(
         &self,
         job: &Job,
@@ -47,21 +48,36 @@ impl Worker {
             .filter_map(|subjob| subjob.shadow_of.zip(subjob.added_column()));
         let replacements = Vec::from_iter(replacements);
         let table = self.catalog.view().table_by_id(job.table_id).cloned();
-        let (false, Some(table), Some(host)) = (replacements.is_empty(), table, self.host.get()) else {
+        let (Some(table), Some(host)) = (table, self.host.get()) else {
             return Ok(());
         };
+        let layout = table.target_layout().filter(|layout| !layout.converts);
+        if replacements.is_empty() && layout.is_none() {
+            return Ok(());
+        }
         let known = ilmenite_stats::read(&self.store, &[table.id])
             .await?
             .pop()
             .flatten()
             .unwrap_or_default();
-        let analyzed = replacements
-            .into_iter()
-            .filter(|(old, _)| known.column(*old).is_some());
-        let shadows = Vec::from_iter(analyzed.map(|(_, shadow)| shadow));
-        if shadows.is_empty() || write_counters::of_table(&self.store, table.id).await?.locked {
+        let (analyzed, columns) = match layout {
+            Some(layout) => {
+                let ids = layout.table.columns.iter().map(|column| column.id);
+                (
+                    layout.table.clone().into(),
+                    Vec::from_iter(ids.filter(|id| known.column(*id).is_some())),
+                )
+            }
+            None => {
+                let replaced = replacements
+                    .into_iter()
+                    .filter(|(old, _)| known.column(*old).is_some());
+                (table.clone(), Vec::from_iter(replaced.map(|(_, shadow)| shadow)))
+            }
+        };
+        if columns.is_empty() || write_counters::of_table(&self.store, table.id).await?.locked {
             return Ok(());
         }
-        host.analyze(table, shadows, interrupt.clone()).await
+        host.analyze(analyzed, columns, interrupt.clone()).await
     }
 }

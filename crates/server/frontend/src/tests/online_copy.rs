@@ -241,6 +241,33 @@ async fn write_during_a_change_of_partitions_must_suit_the_new_partitions_and_ke
     node.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn copied_table_has_statistics_when_it_is_published() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    ok(
+        s,
+        "CREATE TABLE t (k INT, v INT) PARTITION BY KEY (k) PARTITIONS 2",
+    )
+    .await;
+    Model::fill(s, "t", 1).await;
+    all(s, "ANALYZE TABLE t; ALTER TABLE t MODIFY k CHAR(4)").await;
+    let table = s.engine.catalog.view().table("test", "t").unwrap().clone();
+    let known = ilmenite_stats::read(&s.engine.store, &[table.id])
+        .await
+        .unwrap()
+        .pop()
+        .flatten()
+        .unwrap();
+    assert!(
+        table
+            .columns
+            .iter()
+            .all(|column| known.column(column.id).is_some())
+    );
+    node.stop().await;
+}
+
 async fn newest_job(s: &mut SessionContext) -> i64 {
     let newest = rows(s, "SELECT MAX(JOB_ID) FROM information_schema.ddl_jobs").await;
     newest[0].parse().unwrap()
