@@ -78,7 +78,7 @@ pub use model::*;
 pub use node::{NODE_NUMBERS, NodeHealth, NodeInfo, NodeThrottling, directory_of};
 pub use node_requests::{CallHandler, CallResponse};
 pub use owner::{OwnerInfo, OwnerTerm};
-pub use owner_service::{OwnerService, ServiceResult};
+pub use owner_service::{OwnerService, PeriodicService, ServiceResult};
 pub use pins::{Blocker, OpenTransaction, UsedTable};
 pub use reverse_stream::{ReplicaDialect, ReplicaFeatures, ReplicaStorage, ReverseStream};
 pub use role::NodeRole;

@@ -5,10 +5,13 @@
 //! `OwnerTerm::guard`.
 
 use std::future::{pending, ready};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use ilmenite_base::{RetryPolicy, Subscription};
+use ilmenite_boxed_async::boxed_async;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::{Catalog, OwnerTerm};
@@ -40,7 +43,57 @@ pub trait OwnerService: Send {
     }
 }
 
+/// Work that the DDL owner repeats after a pause.
+#[boxed_async]
+pub trait PeriodicService: Send {
+    /// Returns the pause before the first run and after each further one.
+    fn pause(&self) -> Duration;
+
+    /// Does the work once. An error is logged, and the next run follows after the usual pause.
+    async fn run(&mut self, term: &OwnerTerm) -> ServiceResult;
+}
+
+struct Periodic<S> {
+    name: &'static str,
+    service: S,
+    due: Instant,
+}
+
+impl<S: PeriodicService> OwnerService for Periodic<S> {
+    fn round<'a>(&'a mut self, term: &'a OwnerTerm) -> BoxFuture<'a, ServiceResult> {
+        Box::pin(async move {
+            if Instant::now() >= self.due {
+                if let Err(error) = self.service.run(term).await {
+                    warn_of_failure(self.name, &*error);
+                }
+                self.due = Instant::now() + self.service.pause();
+            }
+            Ok(())
+        })
+    }
+
+    fn wait(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(tokio::time::sleep_until(self.due))
+    }
+}
+
+fn warn_of_failure(name: &str, error: &dyn std::error::Error) {
+    tracing::warn!(service = name, %error, "a service of the DDL owner failed; retrying");
+}
+
 impl Catalog {
+    /// Starts a task that runs `service` whenever this node is the DDL owner, until `stop` is cancelled.
+    pub fn spawn_periodic(
+        self: &Arc<Self>,
+        name: &'static str,
+        stop: &CancellationToken,
+        service: impl PeriodicService + 'static,
+    ) {
+        let (catalog, stop, due) = (self.clone(), stop.clone(), Instant::now() + service.pause());
+        let mut periodic = Periodic { name, service, due };
+        tokio::spawn(async move { catalog.while_owner(name, &stop, &mut periodic).await });
+    }
+
     /// Runs the rounds of `service` whenever this node is the DDL owner and has a valid lease. Returns when
     /// `stop` is cancelled and the service has stepped down. `name` identifies the service in the log.
     pub fn while_owner<'a>(
@@ -85,7 +138,7 @@ impl Catalog {
             let outcome = service.round(term).await;
             let next_round = async {
                 if let Err(error) = outcome {
-                    tracing::warn!(service = name, %error, "a service of the DDL owner failed; retrying");
+                    warn_of_failure(name, &*error);
                     attempts.wait_for_retry().await;
                 } else {
                     attempts = RETRY.begin();

@@ -3,12 +3,15 @@
 //! The caller's transaction deletes the task's own rows and one page of the others, which is everything for a
 //! small task. If rows remain, it leaves a marker, and the DDL owner deletes them in the background.
 
+use std::time::Duration;
+
 use bytes::Bytes;
+use ilmenite_boxed_async::boxed_async;
+use ilmenite_catalog::{OwnerTerm, PeriodicService, ServiceResult};
 use ilmenite_store::rows::{ConditionalWrite, pairs_at};
 use ilmenite_store::{
     Check, Durability, KeyRange, Precondition, ScanOptions, StoreRef, Timestamp, Transaction,
 };
-use tokio_util::sync::CancellationToken;
 
 use crate::error::Result;
 use crate::rows::TaskRows;
@@ -61,22 +64,20 @@ pub(crate) async fn begin(store: &StoreRef, txn: &mut Transaction, task: &Task) 
     Ok(())
 }
 
-/// Deletes the remaining rows of deleted tasks whenever this node is the DDL owner, until `stop` fires.
-pub(crate) async fn run(rows: TaskRows, timing: Timing, stop: CancellationToken) {
-    let work = async {
-        loop {
-            tokio::time::sleep(timing.review_interval() * 10).await;
-            if rows.catalog.owner_term().is_some()
-                && let Err(error) = finish_all(&rows).await
-            {
-                tracing::warn!(%error, "cannot delete the subtasks of a finished task; will retry later");
-            }
-        }
-    };
-    tokio::select! {
-        biased;
-        () = stop.cancelled() => {}
-        () = work => {}
+/// The service that deletes the remaining rows of deleted tasks.
+pub(crate) struct TaskPurger {
+    pub rows: TaskRows,
+    pub timing: Timing,
+}
+
+#[boxed_async]
+impl PeriodicService for TaskPurger {
+    fn pause(&self) -> Duration {
+        self.timing.review_interval() * 10
+    }
+
+    async fn run(&mut self, _: &OwnerTerm) -> ServiceResult {
+        Ok(finish_all(&self.rows).await?)
     }
 }
 

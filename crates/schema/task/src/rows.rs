@@ -47,6 +47,18 @@ pub(crate) fn enqueue(
     Ok(())
 }
 
+struct TaskIfReadable(Option<Task>);
+
+impl JsonCodec for TaskIfReadable {
+    fn to_json(&self) -> serde_json::Result<Vec<u8>> {
+        serde_json::to_vec(&self.0)
+    }
+
+    fn from_json(text: &[u8]) -> serde_json::Result<Self> {
+        Ok(TaskIfReadable(Task::from_json(text).ok()))
+    }
+}
+
 #[derive(Clone)]
 pub(crate) struct TaskRows {
     pub store: StoreRef,
@@ -94,9 +106,17 @@ impl TaskRows {
         Ok(rows::read(&self.store, keys::task_key(keys::TASK, id)).await?)
     }
 
-    /// Returns the rows of all tasks, without the tasks' parameters.
+    /// Returns the rows of all tasks, without the tasks' parameters. It omits the rows that cannot be decoded,
+    /// whose tasks `Tasks::wait` reports as failed.
     pub(crate) async fn tasks(&self) -> Result<Vec<StoredTask>> {
-        let tasks: Vec<StoredTask> = self.queue.rows(&self.store).await?;
+        let rows = self.queue.rows::<TaskIfReadable>(&self.store).await?.into_iter();
+        let tasks = Vec::from_iter(rows.filter_map(|StoredMetadataRow { key, raw, value }| {
+            Some(StoredTask {
+                key,
+                raw,
+                value: value.0?,
+            })
+        }));
         let exists = |id: &TaskId| tasks.iter().any(|task| task.value.id == *id);
         self.metas.lock().retain(|id, _| exists(id));
         Ok(tasks)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use ilmenite_base::{RetryPolicy, Subscription};
+use ilmenite_base::{ErrorClass, RetryPolicy, Subscription};
 use ilmenite_catalog::{Catalog, OwnerTerm, Topic};
 use ilmenite_store::rows::{ConditionalWrite, encode};
 use ilmenite_store::{Check, StoreRef, Transaction};
@@ -124,7 +124,11 @@ impl Tasks {
         ));
         tokio::spawn(Arc::new(scheduler).run(stop.clone()));
         tokio::spawn(executor.clone().run());
-        tokio::spawn(purge::run(rows.clone(), timing, stop.clone()));
+        let purger = purge::TaskPurger {
+            rows: rows.clone(),
+            timing,
+        };
+        rows.catalog.spawn_periodic("task purge", &stop, purger);
         Arc::new(Tasks {
             rows,
             kinds,
@@ -186,11 +190,41 @@ impl Tasks {
 
     pub fn get_by_key<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<Option<TaskStatus>>> {
         Box::pin(async move {
-            match self.rows.task_id(key).await? {
-                Some(id) => self.get(id).await,
-                None => Ok(None),
+            let Some(id) = self.rows.task_id(key).await? else {
+                return Ok(None);
+            };
+            match self.get(id).await {
+                Err(error @ Error::Damaged(_)) => Ok(Some(TaskStatus {
+                    task: self.failed_if_unreadable(id, key).await.ok_or(error)?,
+                    steps: Vec::new(),
+                    retry: None,
+                    bottleneck: None,
+                    waits_for_node: false,
+                })),
+                status => status,
             }
         })
+    }
+
+    /// Returns a failed task in place of one whose row cannot be decoded. No node runs such a task, so its
+    /// submitter can only abandon it.
+    async fn failed_if_unreadable(&self, id: TaskId, key: &str) -> Option<Task> {
+        let Err(error @ Error::Damaged(_)) = self.rows.task(id).await else {
+            return None;
+        };
+        let spec = TaskSpec {
+            key: key.to_owned(),
+            kind: String::new(),
+            meta: serde_json::Value::Null,
+            concurrency: 0,
+            service_scope: String::new(),
+            pinned_node: None,
+            manual_recovery: false,
+        };
+        let mut task = Task::new(id, spec, 0);
+        task.state = TaskState::Failed;
+        task.error = Some(TaskError::new(ErrorClass::Permanent, error.to_string()));
+        Some(task)
     }
 
     /// Returns all stored tasks.
@@ -231,7 +265,12 @@ impl Tasks {
         let mut changed = self.rows.catalog.notifier(Topic::Tasks).subscribe();
         loop {
             changed.mark_seen();
-            let mut task = self.rows.task(id).await?.ok_or(Error::NotFound(id))?.value;
+            let mut task = match self.rows.task(id).await {
+                Err(error @ Error::Damaged(_)) => {
+                    return self.failed_if_unreadable(id, "").await.ok_or(error);
+                }
+                stored => stored?.ok_or(Error::NotFound(id))?.value,
+            };
             if task.is_final_or_paused() && task.schedule.is_indexed {
                 let exists = self.rows.load_meta(&mut task).await?;
                 return exists.then_some(task).ok_or(Error::NotFound(id));

@@ -1,11 +1,14 @@
 //! Rebuilds the VECTOR indexes whose models no longer fit their rows. It runs on the DDL owner.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ilmenite_alter::{AlterAction, DdlStatement, JobRequest, JobSettings, TableName};
-use ilmenite_catalog::{IndexInfo, SchemaState, TableInfo};
+use ilmenite_boxed_async::boxed_async;
+use ilmenite_catalog::{
+    IndexId, IndexInfo, OwnerTerm, PeriodicService, SchemaState, ServiceResult, TableId, TableInfo,
+};
 use ilmenite_error::Result;
 use ilmenite_session::{NodeServices, SessionContext};
 use tokio::time::Instant;
@@ -20,42 +23,60 @@ const CHECK_REST: u32 = 100;
 const JOB_REST: Duration = Duration::from_secs(3600);
 
 pub fn start_vector_retraining(engine: &Arc<NodeServices>) {
-    let (stop, engine) = (engine.shutdown_signal(), Arc::downgrade(engine));
-    tokio::spawn(async move {
-        let (mut rest, mut submitted) = (POLL, HashMap::new());
-        while stop.run_until_cancelled(tokio::time::sleep(rest)).await.is_some()
-            && let Some(engine) = engine.upgrade()
-        {
-            let (began, view) = (Instant::now(), engine.catalog.view());
-            submitted.retain(|_, at: &mut Instant| at.elapsed() < JOB_REST);
-            let is_enabled =
-                engine.catalog.owner_term().is_some() && engine.globals.flag("ilmenite_vector_auto_retrain");
-            let is_idle = |table: &TableInfo| {
-                table
-                    .indexes
-                    .iter()
-                    .all(|index| index.state == SchemaState::Public)
-            };
-            let tables = view
-                .all_tables()
-                .take_while(|_| is_enabled)
-                .filter(|table| is_idle(table));
-            let indexes = tables.flat_map(|table| table.indexes.iter().map(move |index| (table, index)));
-            for (table, index) in Vec::from_iter(indexes.filter(|(table, index)| {
-                index.vector.is_some() && !submitted.contains_key(&(table.id, index.id))
-            })) {
-                match retrain_if_stale(&engine, table, index, &stop).await {
-                    Ok(is_submitted) => {
-                        submitted.extend(is_submitted.then_some(((table.id, index.id), began)))
-                    }
-                    Err(error) => {
-                        tracing::warn!(%error, table = %table.name, "cannot check a VECTOR index; will retry")
-                    }
+    let retrainer = Retrainer {
+        engine: Arc::downgrade(engine),
+        pause: POLL,
+        submitted: HashMap::new(),
+    };
+    engine
+        .catalog
+        .spawn_periodic("vector retraining", &engine.shutdown_signal(), retrainer);
+}
+
+struct Retrainer {
+    engine: Weak<NodeServices>,
+    pause: Duration,
+    /// The time at which a rebuild of each index was submitted.
+    submitted: HashMap<(TableId, IndexId), Instant>,
+}
+
+#[boxed_async]
+impl PeriodicService for Retrainer {
+    fn pause(&self) -> Duration {
+        self.pause
+    }
+
+    async fn run(&mut self, _: &OwnerTerm) -> ServiceResult {
+        let is_enabled = |engine: &Arc<NodeServices>| engine.globals.flag("ilmenite_vector_auto_retrain");
+        let Some(engine) = self.engine.upgrade().filter(is_enabled) else {
+            self.pause = POLL;
+            return Ok(());
+        };
+        let (began, view, stop) = (Instant::now(), engine.catalog.view(), engine.shutdown_signal());
+        self.submitted.retain(|_, at| at.elapsed() < JOB_REST);
+        let is_idle = |table: &TableInfo| {
+            table
+                .indexes
+                .iter()
+                .all(|index| index.state == SchemaState::Public)
+        };
+        let tables = view.all_tables().filter(|table| is_idle(table));
+        let indexes = tables.flat_map(|table| table.indexes.iter().map(move |index| (table, index)));
+        for (table, index) in Vec::from_iter(indexes.filter(|(table, index)| {
+            index.vector.is_some() && !self.submitted.contains_key(&(table.id, index.id))
+        })) {
+            match retrain_if_stale(&engine, table, index, &stop).await {
+                Ok(is_submitted) => self
+                    .submitted
+                    .extend(is_submitted.then_some(((table.id, index.id), began))),
+                Err(error) => {
+                    tracing::warn!(%error, table = %table.name, "cannot check a VECTOR index; will retry")
                 }
             }
-            rest = (began.elapsed() * CHECK_REST).clamp(POLL, JOB_REST);
         }
-    });
+        self.pause = (began.elapsed() * CHECK_REST).clamp(POLL, JOB_REST);
+        Ok(())
+    }
 }
 
 /// Returns whether it has submitted a job.

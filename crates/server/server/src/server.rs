@@ -84,7 +84,7 @@ impl Server {
             };
             let door = StatusListener::new(status_listener, shared.tls.clone());
             tokio::spawn(status::serve(door, console));
-            tokio::spawn(webhook::run(engine.clone(), stop.clone()));
+            webhook::start(&engine, &stop);
             let socket_listener = socket_listener.map(ClientListener::Unix);
             for listener in [ClientListener::Tcp(listener)].into_iter().chain(socket_listener) {
                 let statements = config.statements.clone();

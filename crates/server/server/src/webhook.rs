@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use ilmenite_base::metrics::{IntCounterVec, counters};
 use ilmenite_base::{ErrorClass, RetryPolicy};
+use ilmenite_boxed_async::boxed_async;
+use ilmenite_catalog::{OwnerTerm, PeriodicService, ServiceResult};
 use ilmenite_ddl::{DelayTracker, JobEvent};
 use ilmenite_error::{Error, Result};
 use ilmenite_session::NodeServices;
@@ -42,15 +44,14 @@ static EVENTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     )
 });
 
-/// Delivers events and detects delayed jobs until the server stops.
-pub(crate) async fn run(engine: Arc<NodeServices>, stop: CancellationToken) {
-    // Event delivery and the check for delayed jobs run concurrently, so that a hanging webhook does not
-    // prevent delayed jobs from being detected.
-    stop.run_until_cancelled(futures::future::join(
-        detect_delays(&engine),
-        deliver_all(&engine),
-    ))
-    .await;
+/// Delivers events and detects delayed jobs until the server stops. They are separate services, so that a hanging
+/// webhook does not prevent delayed jobs from being detected.
+pub(crate) fn start(engine: &Arc<NodeServices>, stop: &CancellationToken) {
+    let detector = DelayDetector(engine.clone(), DelayTracker::default());
+    engine.catalog.spawn_periodic("webhook delays", stop, detector);
+    engine
+        .catalog
+        .spawn_periodic("webhook", stop, EventSender(engine.clone()));
 }
 
 /// Returns the webhook target, or `None` if no webhook is configured or this node is not the DDL owner.
@@ -58,26 +59,33 @@ fn target(engine: &NodeServices) -> Option<WebhookTarget> {
     engine.catalog.owner_term().and_then(|_| engine.webhook())
 }
 
-async fn detect_delays(engine: &NodeServices) {
-    let mut delays = DelayTracker::default();
-    loop {
-        tokio::time::sleep(POLL).await;
-        if target(engine).is_some()
-            && let Err(error) = engine.ddl.announce_delays(&mut delays).await
-        {
-            tracing::warn!(%error, "cannot check for delayed schema changes; will retry");
+struct DelayDetector(Arc<NodeServices>, DelayTracker);
+
+#[boxed_async]
+impl PeriodicService for DelayDetector {
+    fn pause(&self) -> Duration {
+        POLL
+    }
+
+    async fn run(&mut self, _: &OwnerTerm) -> ServiceResult {
+        if self.0.webhook().is_some() {
+            self.0.ddl.announce_delays(&mut self.1).await?;
         }
+        Ok(())
     }
 }
 
-async fn deliver_all(engine: &NodeServices) {
-    loop {
-        match deliver_oldest(engine).await {
-            Ok(true) => continue,
-            Ok(false) => {}
-            Err(error) => tracing::warn!(%error, "cannot read the queued webhook events; will retry"),
-        }
-        tokio::time::sleep(POLL).await;
+struct EventSender(Arc<NodeServices>);
+
+#[boxed_async]
+impl PeriodicService for EventSender {
+    fn pause(&self) -> Duration {
+        POLL
+    }
+
+    async fn run(&mut self, _: &OwnerTerm) -> ServiceResult {
+        while deliver_oldest(&self.0).await? {}
+        Ok(())
     }
 }
 
