@@ -56,6 +56,14 @@ groups:
           summary: "Open transactions are blocking schema changes"
           description: "The p99 metadata lock wait is above 5 seconds. information_schema.ddl_blockers lists the blocking transactions."
 
+      # Set this threshold to the time for which a schema change may stand still, in seconds.
+      - alert: IlmeniteSchemaChangeStalled
+        expr: ilmenite_ddl_job_stalled_seconds > 600
+        labels: { severity: warning }
+        annotations:
+          summary: "A schema change has not advanced for ten minutes, and the reason is '{{ $labels.reason }}'"
+          description: "The COMMENTS of ADMIN SHOW DDL JOBS name the cause. ADMIN FORCE DDL JOBS ends blocking transactions, ADMIN RESUME DDL JOBS continues a paused job, and ADMIN CANCEL DDL JOBS abandons the change."
+
       - alert: IlmeniteMemoryShort
         expr: increase(ilmenite_memory_stopped_total[10m]) > 0
         labels: { severity: warning }

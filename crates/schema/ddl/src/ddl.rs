@@ -11,13 +11,17 @@ use ilmenite_alter::{
 use ilmenite_base::{ErrorClass, RetryPolicy};
 use ilmenite_catalog::{Catalog, Topic};
 use ilmenite_store::StoreRef;
+use ilmenite_store::rows::StoredMetadataRow;
+use ilmenite_store::{Check, Transaction, TxnMode};
 use ilmenite_task::{TaskKind, Tasks};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::followed::{FollowedTables, admit};
 use crate::host::JobHost;
-use crate::job::{Job, JobStage, JobState, JobStore, Rollback};
+use crate::job::{
+    Job, JobStage, JobState, JobStore, Rollback, UnreadableJob, job_key, source_key, storage_key,
+};
 use crate::preview::Simulation;
 use crate::preview::import::{ImportPreview, preview_import};
 use crate::throttle::{BuildThrottler, ThrottleLimits};
@@ -106,13 +110,11 @@ impl Ddl {
             version_lock: Default::default(),
         });
         tokio::spawn(worker.clone().run());
-        tokio::spawn(worker.clone().run_reaper());
-        tokio::spawn(worker.clone().run_sweeper());
+        tokio::spawn(worker.clone().run_cleanup());
         let (backfill, tasks) = (worker.backfill.clone(), worker.tasks.clone());
         let maintenance = async move { backfill.inboxes.run_maintenance(&tasks).await };
         tokio::spawn(worker.stop.clone().run_until_cancelled_owned(maintenance));
-        let sweeping = worker.preflight.clone().run_sweeper();
-        tokio::spawn(worker.stop.clone().run_until_cancelled_owned(sweeping));
+        tokio::spawn(worker.preflight.clone().run_sweeper(worker.stop.clone()));
         Arc::new(Ddl {
             worker,
             followed: Mutex::default(),
@@ -286,7 +288,38 @@ impl Ddl {
 
     /// Implements ADMIN CANCEL DDL JOBS.
     pub async fn cancel(&self, ids: &[JobId]) -> Vec<(JobId, Result<()>)> {
-        self.cancel_with(ids, None).await
+        let mut results = self.cancel_with(ids, None).await;
+        for (id, result) in results.iter_mut().filter(|(_, result)| result.is_err()) {
+            if let Ok(Some((stored, true))) = self.worker.rows.unreadable(*id).await {
+                *result = self.discard_unreadable(*id, &stored).await;
+            }
+        }
+        results
+    }
+
+    /// Deletes the record of a job that cannot be decoded, unless the job would have something to roll back.
+    async fn discard_unreadable(&self, id: JobId, stored: &StoredMetadataRow<UnreadableJob>) -> Result<()> {
+        self.worker.catalog.refresh().await?;
+        if let Some(table) = stored.value.half_changed_table(&self.worker.catalog.view()) {
+            let reason = format!(
+                "its record cannot be decoded, and it may be changing table {table}; if no other job is, copy \
+                 the table, drop it, and cancel the job again"
+            );
+            return Err(DdlError::CannotAlter { id, reason });
+        }
+        let mut txn = Transaction::begin(&self.worker.store, TxnMode::Optimistic).await?;
+        txn.require(stored.key.clone(), Some(stored.raw.clone()));
+        for key in [job_key(id), storage_key(id), source_key(id)] {
+            txn.delete(key, Check::None)?;
+        }
+        txn.commit(self.worker.catalog.commit_options()?).await?;
+        tracing::warn!(
+            job = id,
+            error = stored.value.error,
+            "discarded a DDL job whose record cannot be decoded"
+        );
+        self.worker.interrupt(id);
+        Ok(())
     }
 
     /// Cancels a job, which then ends with `error`.

@@ -3,13 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use ilmenite_alter::Result;
-use ilmenite_store::rows::{self, ConditionalWrite, ConditionalWriteOutcome, StoredMetadataRow};
+use ilmenite_catalog::{OwnerTerm, PeriodicService, ServiceResult};
+use ilmenite_store::rows::{self, ConditionalWrite, ConditionalWriteOutcome};
 use ilmenite_store::{KeyRange, ScanOptions};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use crate::ddl::Ddl;
-use crate::job::{Job, history_key, samples_key};
+use crate::job::{Job, JobList, JobRecord, history_key, samples_key};
 
 /// The interval at which a node checks whether it must prune the history.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -32,45 +35,73 @@ fn retained_until_ms(job: &Job, retention_ms: u64) -> u64 {
     (end_ms + retention_ms).max(undo_ms).max(recovery_ms)
 }
 
-impl Ddl {
-    /// Prunes the history whenever this node is the DDL owner, until the future is dropped. `retention`
-    /// returns the current setting, or `None` to retain all jobs.
-    pub async fn limit_history(self: Arc<Self>, retention: impl Fn() -> Option<Duration>) {
-        let mut last_pass: Option<(Duration, Instant)> = None;
-        loop {
-            tokio::time::sleep(CHECK_INTERVAL).await;
-            let Some(wanted) = retention().filter(|_| self.worker.catalog.owner_term().is_some()) else {
-                continue;
+struct HistoryPruner<F> {
+    ddl: Arc<Ddl>,
+    retention: F,
+    /// The retention and the start of the last pass.
+    last_pass: Option<(Duration, Instant)>,
+}
+
+impl<F: Fn() -> Option<Duration> + Send + Sync> PeriodicService for HistoryPruner<F> {
+    fn pause(&self) -> Duration {
+        CHECK_INTERVAL
+    }
+
+    fn run<'a>(&'a mut self, term: &'a OwnerTerm) -> BoxFuture<'a, ServiceResult> {
+        Box::pin(async move {
+            let is_due = |wanted: &Duration| {
+                self.last_pass
+                    .is_none_or(|(used, at)| used != *wanted || at.elapsed() >= PASS_INTERVAL)
             };
-            if last_pass.is_some_and(|(used, at)| used == wanted && at.elapsed() < PASS_INTERVAL) {
-                continue;
-            }
-            last_pass = Some((wanted, Instant::now()));
+            let Some(wanted) = (self.retention)().filter(is_due) else {
+                return Ok(());
+            };
+            self.last_pass = Some((wanted, Instant::now()));
             let mut rest = Some(KeyRange::new(history_key(0), history_key(i64::MAX)));
             // The setting is read again for each page, so that correcting a mistake stops the deletion.
-            while let Some(range) = rest.filter(|_| retention() == Some(wanted)) {
-                rest = self.prune_page(range, wanted).await.unwrap_or_else(|error| {
-                    tracing::warn!(%error, "failed to delete old jobs from the DDL history; retrying later");
-                    None
-                });
+            while let Some(range) = rest.filter(|_| (self.retention)() == Some(wanted)) {
+                rest = self.ddl.prune_page(range, wanted, term).await?;
                 tokio::time::sleep(PAGE_PAUSE).await;
             }
-        }
+            Ok(())
+        })
+    }
+}
+
+impl Ddl {
+    /// Prunes the history whenever this node is the DDL owner, until `stop` is cancelled. `retention` returns the
+    /// current setting, or `None` to retain all jobs.
+    pub fn limit_history(
+        self: &Arc<Self>,
+        stop: &CancellationToken,
+        retention: impl Fn() -> Option<Duration> + Send + Sync + 'static,
+    ) {
+        let pruner = HistoryPruner {
+            ddl: self.clone(),
+            retention,
+            last_pass: None,
+        };
+        self.worker.catalog.spawn_periodic("DDL history", stop, pruner);
     }
 
     /// Deletes the expired jobs among the first `PAGE_JOBS` of `range`, together with their throughput
     /// samples. Returns the rest of the range if it may contain more expired jobs.
-    async fn prune_page(&self, range: KeyRange, retention: Duration) -> Result<Option<KeyRange>> {
+    async fn prune_page(
+        &self,
+        range: KeyRange,
+        retention: Duration,
+        term: &OwnerTerm,
+    ) -> Result<Option<KeyRange>> {
         let (store, catalog) = (&self.worker.store, &self.worker.catalog);
-        let Some(term) = catalog.owner_term() else {
-            return Ok(None);
-        };
         let (now, retention_ms) = (store.timestamp().await?, retention.as_millis() as u64);
         let options = ScanOptions {
             limit: PAGE_JOBS,
             ..ScanOptions::default()
         };
-        let page: Vec<StoredMetadataRow<Job>> = rows::scan_at(store, range.clone(), now, options).await?;
+        let page = rows::scan_at::<JobRecord>(store, range.clone(), now, options).await?;
+        let next = page.get(PAGE_JOBS - 1).map(|last| [&last.key[..], &[0]].concat());
+        // A record that cannot be decoded stays, because its undo window is unknown.
+        let page = JobList::from_iter(page).jobs;
         let mut change = ConditionalWrite::guarded(term.guard());
         let mut jobs = 0;
         for stored in &page {
@@ -81,14 +112,16 @@ impl Ddl {
             }
         }
         // If the write is refused, the next pass deletes the jobs.
-        if jobs > 0
-            && change.commit(store, catalog.commit_options()?).await? == ConditionalWriteOutcome::Written
-        {
+        if jobs > 0 {
+            if change.commit(store, catalog.commit_options()?).await? != ConditionalWriteOutcome::Written {
+                return Ok(None);
+            }
             tracing::debug!(jobs, "deleted old jobs from the DDL history");
         }
         // Ids are in submission order, so no job after one that was submitted recently can have expired.
-        let is_old = |job: &&Job| job.start_ts.millis() + retention_ms <= now.millis();
-        let last = page.get(PAGE_JOBS - 1).map(|stored| &stored.value).filter(is_old);
-        Ok(last.map(|job| KeyRange::new(history_key(job.id + 1), range.end)))
+        let is_old = page
+            .last()
+            .is_none_or(|last| last.value.start_ts.millis() + retention_ms <= now.millis());
+        Ok(next.filter(|_| is_old).map(|next| KeyRange::new(next, range.end)))
     }
 }

@@ -12,6 +12,7 @@ mod scheduling;
 mod stage;
 mod stored;
 mod undo_record;
+mod unreadable;
 
 pub(crate) use cost::BUILD_STEPS;
 pub use cost::BuildCost;
@@ -20,6 +21,7 @@ pub use event::{EventKind, JobEvent};
 pub use kind::JobType;
 pub use plan::{ChangeWorkKind, JobPlan};
 pub(crate) use plan::{Rollback, StageJump};
+pub(crate) use scheduling::SLOTS;
 pub use stage::JobStage;
 
 use ilmenite_alter::schema::SubJob;
@@ -41,6 +43,7 @@ pub(crate) use rows::{
     history_key, job_key, samples_key, source_key, storage_key, sweep_key,
 };
 pub(crate) use undo_record::UndoRecord;
+pub(crate) use unreadable::{JobList, JobRecord, UnreadableJob};
 
 /// The state of a job. The numbers and the transitions are TiDB's:
 ///

@@ -2,19 +2,23 @@
 
 mod comments;
 pub(crate) mod retained_size;
+mod waits;
 
 use futures::future::BoxFuture;
 use ilmenite_alter::{DdlError, JobId, Result};
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{Blocker, SchemaView};
 use ilmenite_store::Timestamp;
+use ilmenite_store::rows::StoredMetadataRow;
 use ilmenite_table::whole_tables;
 use ilmenite_task::{Bottleneck, RetryStatus, TaskStatus};
 
 use crate::ddl::Ddl;
-use crate::job::{BuildCost, Job, JobState, JobType, UndoRecord, VerifiedIndex};
+use crate::job::{BuildCost, Job, JobList, JobState, JobType, UndoRecord, VerifiedIndex};
 use crate::progress::JobProgress;
-use comments::{comments, public_comments};
+use comments::CommentKind::{self, Note, Summary};
+use comments::comments;
+use waits::{QueueWait, unreadable_row};
 
 /// The maximum number of a job's dropped tables that are inspected for its comment, because each table costs
 /// requests to the store.
@@ -23,7 +27,7 @@ const MAX_RETAINED_TABLES_READ: usize = 16;
 const LISTED_SUBTASKS: usize = 4096;
 
 /// One row of ADMIN SHOW DDL JOBS. Times are store timestamps, and are `None` until the event has happened.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Default)]
 pub struct JobRow {
     pub job_id: JobId,
     pub db_name: String,
@@ -41,6 +45,12 @@ pub struct JobRow {
     /// A version of `comments` that any user may see. It omits error messages, which may contain row values,
     /// and other users' statements.
     pub public_comments: String,
+    /// The parts of `comments` that repeat no other field.
+    pub notes: String,
+    /// Whether `comments` quotes a blocking statement.
+    pub names_blockers: bool,
+    /// Whether the job's record cannot be decoded, so that most fields are empty.
+    pub is_unreadable: bool,
     pub query: String,
     /// The progress of a running build.
     pub progress: Option<JobProgress>,
@@ -112,16 +122,22 @@ impl Ddl {
         Box::pin(async move {
             // Blockers must be read before jobs. See `rows_of` for the reason.
             let blockers = self.blockers().await?;
-            let live = self.worker.rows.jobs().await?;
+            let active = self.worker.rows.active().await?;
+            let history = self.worker.rows.newest_history(history_limit).await?;
             let view = self.worker.catalog.view();
             let mut rows = Vec::new();
-            for stored in live.iter().rev() {
-                let job = &stored.value;
-                let blocked_by = blocking_jobs(job, live.iter().map(|s| &s.value), &view);
-                self.push_rows(job, &blockers, blocked_by, &mut rows).await?;
-            }
-            for job in self.worker.rows.newest_history(history_limit).await? {
-                self.push_rows(&job, &blockers, Vec::new(), &mut rows).await?;
+            for (list, is_active) in [(&active, true), (&history, false)] {
+                let first = rows.len();
+                for StoredMetadataRow { value: job, .. } in &list.jobs {
+                    let wait = QueueWait::new(job, &active, &blockers, &view);
+                    self.push_rows(job, &blockers, wait, &mut rows).await?;
+                }
+                rows.extend(
+                    list.unreadable
+                        .iter()
+                        .map(|(id, job)| unreadable_row(*id, &job.value, is_active)),
+                );
+                rows[first..].sort_by_key(|row| std::cmp::Reverse(row.job_id));
             }
             Ok(rows)
         })
@@ -139,16 +155,21 @@ impl Ddl {
             // Blockers are read first, because a job starts waiting only after it has written its step. In the
             // opposite order, a job could be shown as both queueing and waiting for a transaction.
             let blockers = self.blockers().await?;
-            let Some(job) = self.job_details(id).await? else {
-                return Ok(Vec::new());
+            let job = match self.job_details(id).await {
+                Ok(Some(job)) => job,
+                Ok(None) => return Ok(Vec::new()),
+                Err(error) => {
+                    let (job, is_active) = self.worker.rows.unreadable(id).await?.ok_or(error)?;
+                    return Ok(vec![unreadable_row(id, &job.value, is_active)]);
+                }
             };
-            let live = match job.state {
-                JobState::Queueing => self.worker.rows.jobs().await?,
-                _ => Vec::new(),
+            let active = match job.state {
+                JobState::Queueing => self.worker.rows.active().await?,
+                _ => JobList::default(),
             };
-            let blocked_by = blocking_jobs(&job, live.iter().map(|s| &s.value), &self.worker.catalog.view());
+            let wait = QueueWait::new(&job, &active, &blockers, &self.worker.catalog.view());
             let mut rows = Vec::new();
-            self.push_rows(&job, &blockers, blocked_by, &mut rows).await?;
+            self.push_rows(&job, &blockers, wait, &mut rows).await?;
             Ok(rows)
         })
     }
@@ -206,16 +227,12 @@ impl Ddl {
     /// Returns the duplicate values that made unique index builds fail, for active jobs and the newest
     /// `history_limit` finished jobs.
     pub async fn conflicts(&self, history_limit: usize) -> Result<Vec<ConflictRow>> {
-        let mut jobs: Vec<Job> = self
-            .worker
-            .rows
-            .jobs()
-            .await?
-            .into_iter()
-            .map(|s| s.value)
-            .collect();
-        jobs.extend(self.worker.rows.newest_history(history_limit).await?);
-        Ok(jobs.iter().flat_map(conflict_rows).collect())
+        let mut jobs = self.worker.rows.jobs().await?;
+        jobs.extend(self.worker.rows.newest_history(history_limit).await?.jobs);
+        Ok(jobs
+            .iter()
+            .flat_map(|stored| conflict_rows(&stored.value))
+            .collect())
     }
 
     /// Returns the duplicate values that one job found, regardless of the job's age.
@@ -276,7 +293,7 @@ impl Ddl {
         &self,
         job: &Job,
         blockers: &[BlockerRow],
-        blocked_by: Vec<JobId>,
+        wait: QueueWait,
         rows: &mut Vec<JobRow>,
     ) -> Result<()> {
         let live = !job.state.is_finished() && job.is_reorg();
@@ -291,13 +308,16 @@ impl Ddl {
             let active = tasks.iter().filter(|t| !t.task.state.is_final());
             active.filter_map(|t| t.retry.clone()).max_by_key(|r| r.attempts)
         });
-        let mut comments = comments(job, progress.as_ref(), retry.as_ref(), blockers, &blocked_by, now);
+        let mut comments = comments(job, progress.as_ref(), retry.as_ref(), blockers, &wait, now);
         let missing_node = tasks.iter().find_map(TaskStatus::missing_node);
-        comments.extend(missing_node.clone());
+        comments.note(missing_node.clone());
         let (undo_comment, undo_action) = self.undo_state(job, now).await?;
         let available_action = undo_action.or(job.is_postponed().then_some("complete"));
-        comments.extend(undo_comment);
-        comments.extend(read_only_comment(job, &self.worker.catalog.view()));
+        comments.add(
+            if undone_by(job).is_some() { Summary } else { Note },
+            undo_comment,
+        );
+        comments.note(read_only_comment(job, &self.worker.catalog.view()));
         let bottleneck = match (&progress, job.state) {
             (Some(_), JobState::Running) => {
                 let task_bottleneck = tasks.iter().find_map(|task| task.bottleneck);
@@ -305,11 +325,14 @@ impl Ddl {
                     // If the build is throttled, throttling is reported as its bottleneck. Any bottleneck
                     // that the tasks measured may be only an effect of the throttling.
                     Some(reason) => {
-                        comments.push(reason);
+                        comments.note(reason);
                         Some("pacing")
                     }
                     None => {
-                        comments.extend(task_bottleneck.map(|by| format!("bottleneck: {}", by.as_str())));
+                        comments.add(
+                            Summary,
+                            task_bottleneck.map(|by| format!("bottleneck: {}", by.as_str())),
+                        );
                         task_bottleneck.map(Bottleneck::as_str)
                     }
                 }
@@ -330,8 +353,11 @@ impl Ddl {
             start_time: time(job.real_start_ts),
             end_time: time(job.end_ts),
             state: job.state.as_str().to_owned(),
-            public_comments: public_comments(&comments),
-            comments: comments.join(", "),
+            comments: comments.join(&[Note, Summary, CommentKind::Error, CommentKind::Blocker]),
+            public_comments: comments.join(&[Note, Summary]),
+            notes: comments.join(&[Note]),
+            names_blockers: comments.has(CommentKind::Blocker),
+            is_unreadable: false,
             query: job.query.clone(),
             progress,
             bottleneck,
@@ -345,7 +371,7 @@ impl Ddl {
             undone_by: undone_by(job),
             available_action,
             submitted_by: job.submitted_by.clone(),
-            blocked_by_jobs: blocked_by,
+            blocked_by_jobs: wait.jobs,
             baseline_p99_micros: job.baseline_p99_micros,
             pauses: pauses(job),
             missing_node,
@@ -462,6 +488,7 @@ fn subjob_rows(job: &Job, parent: &JobRow) -> Vec<JobRow> {
         },
         comments: String::new(),
         public_comments: String::new(),
+        notes: String::new(),
         progress: None,
         retry: None,
         is_subjob: true,
@@ -510,16 +537,6 @@ fn read_only_comment(job: &Job, view: &SchemaView) -> Option<String> {
         "waits while the server is {}",
         job.read_only_blocker(view)?
     ))
-}
-
-/// Returns the jobs that must finish before `job` can start.
-fn blocking_jobs<'a>(job: &Job, all: impl Iterator<Item = &'a Job>, view: &SchemaView) -> Vec<JobId> {
-    if job.state != JobState::Queueing {
-        return Vec::new();
-    }
-    all.filter(|other| job.waits_for(other, view))
-        .map(|other| other.id)
-        .collect()
 }
 
 fn job_type(job: &Job, kind: JobType) -> String {

@@ -36,6 +36,7 @@ mod programs;
 mod retention;
 mod row_keys;
 mod schema_objects;
+mod stalls;
 mod statistics;
 mod step;
 mod step_catalog;
@@ -65,12 +66,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::estimate::Estimator;
 use crate::host::JobHost;
-use crate::job::{Job, JobStage, JobState, JobStore};
-
-/// The maximum number of concurrent jobs that change only metadata. `MAX_REORG_JOBS` is the limit for jobs
-/// that scan or write rows.
-const MAX_GENERAL_JOBS: usize = 10;
-const MAX_REORG_JOBS: usize = 10;
+use crate::job::{Job, JobList, JobStage, JobState, JobStore};
 
 /// A node's DDL worker, with the state that it shares with the public API.
 pub(crate) struct Worker {
@@ -150,14 +146,22 @@ impl RunningJob {
 struct Dispatcher {
     worker: Arc<Worker>,
     changed: Subscription,
+    stalls: stalls::StallTracker,
 }
 
 impl OwnerService for Dispatcher {
     fn round<'a>(&'a mut self, term: &'a OwnerTerm) -> BoxFuture<'a, ServiceResult> {
         Box::pin(async move {
             self.changed.mark_seen();
-            Ok(self.worker.dispatch(term).await?)
+            let active = self.worker.rows.active().await?;
+            self.stalls.update(&self.worker, &active);
+            Ok(self.worker.dispatch(term, &active).await?)
         })
+    }
+
+    fn step_down(&mut self) -> BoxFuture<'_, ()> {
+        self.stalls.update(&self.worker, &JobList::default());
+        Box::pin(async {})
     }
 
     fn wait(&mut self) -> BoxFuture<'_, ()> {
@@ -195,6 +199,7 @@ impl Worker {
         let mut dispatcher = Dispatcher {
             worker: self.clone(),
             changed: self.changed.subscribe(),
+            stalls: Default::default(),
         };
         self.catalog
             .while_owner("DDL worker", &self.stop, &mut dispatcher)
@@ -202,8 +207,8 @@ impl Worker {
     }
 
     /// Starts every job that is ready to run.
-    async fn dispatch(self: &Arc<Self>, term: &OwnerTerm) -> Result<()> {
-        let jobs = self.rows.jobs().await?;
+    async fn dispatch(self: &Arc<Self>, term: &OwnerTerm, active: &JobList) -> Result<()> {
+        let JobList { jobs, unreadable } = active;
         let mut running: BTreeSet<JobId> = self.live.lock().keys().copied().collect();
         // Fetching a timestamp costs a request to the store, so it is skipped if every job is running and has
         // no time window.
@@ -212,7 +217,7 @@ impl Worker {
             true => Timestamp::ZERO,
             false => self.store.timestamp().await?,
         };
-        for stored in &jobs {
+        for stored in jobs {
             let job = &stored.value;
             if running.contains(&job.id) {
                 // The cancel or pause command may have come from another node. The driver is interrupted only
@@ -252,6 +257,7 @@ impl Worker {
                 };
                 if !job.lock_blockers(&view).is_empty()
                     || job.read_only_blocker(&view).is_some()
+                    || unreadable.iter().any(|(_, other)| other.value.delays(job, &view))
                     || jobs.iter().any(|other| waits_for(&other.value))
                 {
                     if job.has_queued_too_long(now) {
@@ -259,24 +265,10 @@ impl Worker {
                     }
                     continue;
                 }
-                // Jobs that unlock tables, pause, cancel or roll back are exempt from the concurrency limit,
-                // because they release resources that other jobs wait for.
-                let bypasses_pool_limit = job.statement.unlocks()
-                    || matches!(
-                        job.state,
-                        JobState::Cancelling | JobState::Pausing | JobState::RollingBack
-                    );
-                let (max, same_pool) = if job.is_reorg() {
-                    (MAX_REORG_JOBS, true)
-                } else {
-                    (MAX_GENERAL_JOBS, false)
-                };
-                let in_pool = |s: &&StoredMetadataRow<Job>| {
-                    running.contains(&s.value.id)
-                        && s.value.is_reorg() == same_pool
-                        && !self.is_blocked(s.value.id)
-                };
-                if !bypasses_pool_limit && jobs.iter().filter(in_pool).count() >= max {
+                let active = jobs.iter().map(|stored| &stored.value);
+                if job.lacks_slot(
+                    active.filter(|other| running.contains(&other.id) && !self.is_blocked(other.id)),
+                ) {
                     continue;
                 }
             }

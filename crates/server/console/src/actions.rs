@@ -39,7 +39,7 @@ impl Fields {
 
 pub(crate) fn control_job(job: i64, fields: &Fields) -> ValidatedBatch {
     Ok(QueryBatch::of([match fields.get("act") {
-        act @ ("pause" | "resume" | "cancel" | "complete" | "undo") => {
+        act @ ("pause" | "resume" | "cancel" | "force" | "complete" | "undo") => {
             format!("ADMIN {} DDL JOBS {job}", act.to_uppercase())
         }
         "speed" => {
@@ -47,7 +47,7 @@ pub(crate) fn control_job(job: i64, fields: &Fields) -> ValidatedBatch {
             let changes = changes.ok_or("Specify the number of threads, the write speed, or both.")?;
             format!("ADMIN ALTER DDL JOBS {job} {changes}")
         }
-        _ => return Err("'act' must be pause, resume, cancel, complete, undo or speed."),
+        _ => return Err("'act' must be pause, resume, cancel, force, complete, undo or speed."),
     }]))
 }
 

@@ -69,7 +69,8 @@ pub(crate) const TABLES: &[VirtualTableDefinition] = &[
             BLOCKED_BY_JOBS text
             BASELINE_P99_SECONDS double
             PAUSES text
-            MAY_CONTROL varchar(3)",
+            MAY_CONTROL varchar(3)
+            NOTES text",
         source: VirtualRowSource::Store(jobs),
     },
     VirtualTableDefinition {
@@ -272,10 +273,12 @@ fn jobs<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'a,
                 continue;
             }
             ctx.statement.check()?;
-            let may_control = has_super(ctx) || controlled_job(ctx, job.job_id).await?.is_some();
+            let may_control =
+                has_super(ctx) || (!job.is_unreadable && controlled_job(ctx, job.job_id).await?.is_some());
             let blocked_by = redact(ctx, &mut job, &blockers);
+            let notes = Datum::text(std::mem::take(&mut job.notes));
             let mut row = job_row(ctx, job, blocked_by);
-            row.push(Datum::text(if may_control { "YES" } else { "NO" }));
+            row.extend([Datum::text(if may_control { "YES" } else { "NO" }), notes]);
             rows.push(row);
         }
         Ok(rows)

@@ -72,7 +72,7 @@ pub(crate) fn redact(ctx: &SessionContext, job: &mut JobRow, blockers: &[Blocker
     }
     let sees_values = sees_values(ctx, &job.db_name, &job.table_name);
     // The comments were built from another reading of the blockers, so they may name any user's statement.
-    if !sees_values || (ctx.only_of().is_some() && job.comments.contains("blocked by connection")) {
+    if !sees_values || (ctx.only_of().is_some() && job.names_blockers) {
         job.comments = std::mem::take(&mut job.public_comments);
         if let Some(connections) = blocked_by.as_ref().filter(|_| !job.is_subjob) {
             let separator = if job.comments.is_empty() { "" } else { ", " };

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use ilmenite_base::background::BackgroundRuntime;
 use ilmenite_base::memory::{MemoryReservation, MemoryTracker};
 use ilmenite_base::{ErrorClass, clock};
-use ilmenite_catalog::{ColumnId, TableId, TableRef};
+use ilmenite_catalog::{ColumnId, OwnerTerm, PeriodicService, ServiceResult, TableId, TableRef};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_stats::write_counters::{self, AnalyzeCheckpoint, WriteCounters};
 use ilmenite_stats::{SAMPLE_BYTES, StatisticsCollector, StatisticsDetail, TableStatistics, TableSurvey};
@@ -30,30 +30,53 @@ const LEAST_ROWS: u64 = 1_000;
 const LEAST_MEMORY_BYTES: u64 = 2 << 20;
 const DAY_MINUTES: i64 = 24 * 60;
 
-pub(crate) async fn run(engine: Weak<NodeServices>, stop: CancellationToken) {
-    let mut search_at = Instant::now();
-    loop {
-        tokio::select! {
-            _ = stop.cancelled() => return,
-            _ = tokio::time::sleep(POLL) => {}
-        }
-        let Some(engine) = engine.upgrade() else { return };
-        if let Err(error) = engine.flush_written_rows().await {
-            tracing::warn!(%error, "cannot flush the modified row counts to the store; will retry");
-        }
-        let began = Instant::now();
-        if began < search_at || engine.catalog.owner_term().is_none() || !is_time(&engine) {
-            continue;
-        }
-        match analyze_next(&engine, &stop).await {
-            Ok(Some(table)) => {
-                tracing::info!(table = %table.name, "auto-analyze updated the statistics of a table with many modified rows")
-            }
-            Ok(None) => search_at = began + (began.elapsed() * SEARCH_REST).min(MAX_SEARCH_REST),
-            Err(error) => {
-                tracing::warn!(%error, "auto-analyze failed; will retry after more rows of the table are modified")
+/// Starts the task that flushes this node's counts of modified rows, and the DDL owner's search for stale tables.
+pub(crate) fn start(engine: &Arc<NodeServices>, stop: &CancellationToken) {
+    let analyzer = AutoAnalyzer {
+        engine: Arc::downgrade(engine),
+        stop: stop.clone(),
+        pause: POLL,
+    };
+    engine.catalog.spawn_periodic("auto-analyze", stop, analyzer);
+    let engine = Arc::downgrade(engine);
+    tokio::spawn(stop.clone().run_until_cancelled_owned(async move {
+        loop {
+            tokio::time::sleep(POLL).await;
+            let Some(engine) = engine.upgrade() else { return };
+            if let Err(error) = engine.flush_written_rows().await {
+                tracing::warn!(%error, "cannot flush the modified row counts to the store; will retry");
             }
         }
+    }));
+}
+
+struct AutoAnalyzer {
+    engine: Weak<NodeServices>,
+    stop: CancellationToken,
+    pause: Duration,
+}
+
+impl PeriodicService for AutoAnalyzer {
+    fn pause(&self) -> Duration {
+        self.pause
+    }
+
+    fn run<'a>(&'a mut self, _: &'a OwnerTerm) -> BoxFuture<'a, ServiceResult> {
+        Box::pin(async move {
+            self.pause = POLL;
+            let Some(engine) = self.engine.upgrade().filter(|engine| is_time(engine)) else {
+                return Ok(());
+            };
+            engine.flush_written_rows().await?;
+            let began = Instant::now();
+            match analyze_next(&engine, &self.stop).await? {
+                Some(table) => {
+                    tracing::info!(table = %table.name, "auto-analyze updated the statistics of a table with many modified rows")
+                }
+                None => self.pause = (began.elapsed() * SEARCH_REST).clamp(POLL, MAX_SEARCH_REST),
+            }
+            Ok(())
+        })
     }
 }
 

@@ -308,12 +308,11 @@ impl NodeServices {
         let sampling = self.ddl.clone().run_sampler();
         tokio::spawn(self.stop.clone().run_until_cancelled_owned(sampling));
         let globals = self.globals.clone();
-        let pruning = self.ddl.clone().limit_history(move || {
+        self.ddl.limit_history(&self.stop, move || {
             let days = globals.number("ilmenite_ddl_history_days");
             (days > 0).then(|| Duration::from_secs(days * 24 * 3600))
         });
-        tokio::spawn(self.stop.clone().run_until_cancelled_owned(pruning));
-        tokio::spawn(auto_analyze::run(Arc::downgrade(self), self.stop.clone()));
+        auto_analyze::start(self, &self.stop);
         Ok(())
     }
 

@@ -10,9 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
 use ilmenite_alter::{DdlError, JobSettings, Result};
 use ilmenite_base::{ErrorClass, json_codec, rng};
+use ilmenite_catalog::{OwnerService, OwnerTerm, ServiceResult};
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_store::rows::{self, ConditionalWrite, StoredMetadataRow, encode};
 use ilmenite_store::{Check, CommitOptions, KeyRange, ScanOptions, StoreRef, run_txn};
@@ -95,6 +97,30 @@ impl Drop for AwaitedTask<'_> {
     }
 }
 
+struct Sweeper(Arc<PreflightRequests>);
+
+impl OwnerService for Sweeper {
+    fn round<'a>(&'a mut self, _: &'a OwnerTerm) -> BoxFuture<'a, ServiceResult> {
+        Box::pin(async move { Ok(self.0.sweep().await.map(drop)?) })
+    }
+
+    fn wait(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(tokio::time::timeout(SWEEP_INTERVAL, self.0.wait_ended.notified()).map(drop))
+    }
+
+    /// Sweeps only while there are requests, because another node has only its own to remove.
+    fn between_terms(&mut self) -> BoxFuture<'_, ServiceResult> {
+        Box::pin(async move {
+            loop {
+                match self.0.sweep().await? {
+                    true => self.wait().await,
+                    false => self.0.wait_ended.notified().await,
+                }
+            }
+        })
+    }
+}
+
 impl PreflightRequests {
     pub fn new(engine: Arc<Backfill>, tasks: Arc<Tasks>) -> Arc<Self> {
         Arc::new(PreflightRequests {
@@ -174,20 +200,13 @@ impl PreflightRequests {
         Ok(totals)
     }
 
-    /// Removes the tasks that no client waits for, until the future is dropped.
-    pub async fn run_sweeper(self: Arc<Self>) {
-        let mut has_requests = true;
-        loop {
-            if has_requests || self.engine.catalog().owner_term().is_some() {
-                has_requests = self.sweep().await.unwrap_or_else(|error| {
-                    tracing::warn!(%error, "cannot remove the task of a row validation; will retry");
-                    true
-                });
-            }
-            has_requests |= tokio::time::timeout(SWEEP_INTERVAL, self.wait_ended.notified())
-                .await
-                .is_ok();
-        }
+    /// Removes the tasks that no client waits for, until `stop` is cancelled.
+    pub async fn run_sweeper(self: Arc<Self>, stop: CancellationToken) {
+        let mut sweeper = Sweeper(self.clone());
+        self.engine
+            .catalog()
+            .while_owner("row validation cleanup", &stop, &mut sweeper)
+            .await;
     }
 
     /// Returns whether there were any requests.

@@ -33,7 +33,7 @@ use ilmenite_store::{CommitOptions, KeyRange, ScanOptions, StoreRef};
 use ilmenite_task::TaskId;
 use serde::{Deserialize, Serialize};
 
-use super::Job;
+use super::{Job, JobList, JobRecord, UnreadableJob};
 
 const HISTORY_PREFIX: &[u8] = b"i/ddl/history/";
 pub(crate) const SAMPLES_PREFIX: &[u8] = b"i/ddl/samples/";
@@ -172,20 +172,50 @@ impl JobStore {
     }
 
     /// Returns all active jobs in id order.
+    pub(crate) async fn active(&self) -> Result<JobList> {
+        Ok(self
+            .queue
+            .rows::<JobRecord>(&self.store)
+            .await?
+            .into_iter()
+            .collect())
+    }
+
+    /// Returns the active jobs whose records can be decoded, in id order.
     pub(crate) async fn jobs(&self) -> Result<Vec<StoredMetadataRow<Job>>> {
+        Ok(self.active().await?.jobs)
+    }
+
+    /// Works like `jobs`, but fails if a record cannot be decoded. Code that deletes the data of no job needs this.
+    pub(crate) async fn every_job(&self) -> Result<Vec<StoredMetadataRow<Job>>> {
         Ok(self.queue.rows(&self.store).await?)
     }
 
+    /// Returns a job's active or finished record, with whether it is active, if the record cannot be decoded.
+    pub(crate) async fn unreadable(
+        &self,
+        id: JobId,
+    ) -> Result<Option<(StoredMetadataRow<UnreadableJob>, bool)>> {
+        for (key, is_active) in [(job_key(id), true), (history_key(id), false)] {
+            if let Some(row) = rows::read::<JobRecord>(&self.store, key).await? {
+                return Ok(JobList::from_iter([row])
+                    .unreadable
+                    .pop()
+                    .map(|(_, row)| (row, is_active)));
+            }
+        }
+        Ok(None)
+    }
+
     /// Returns up to `limit` finished jobs, newest first.
-    pub(crate) async fn newest_history(&self, limit: usize) -> Result<Vec<Job>> {
+    pub(crate) async fn newest_history(&self, limit: usize) -> Result<JobList> {
         let options = ScanOptions {
             reverse: true,
             limit,
             ..Default::default()
         };
-        let rows: Vec<StoredMetadataRow<Job>> =
-            rows::scan(&self.store, KeyRange::prefix(HISTORY_PREFIX), options).await?;
-        Ok(rows.into_iter().map(|row| row.value).collect())
+        let rows = rows::scan::<JobRecord>(&self.store, KeyRange::prefix(HISTORY_PREFIX), options).await?;
+        Ok(rows.into_iter().collect())
     }
 
     pub(crate) async fn delete_ranges(&self) -> Result<Vec<StoredMetadataRow<DeleteRange>>> {

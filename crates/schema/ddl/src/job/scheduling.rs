@@ -11,7 +11,25 @@ use ilmenite_store::Timestamp;
 
 use super::{Job, JobStage, JobState};
 
+/// The maximum number of working jobs that scan or write rows, and also of those that change only metadata.
+pub(crate) const SLOTS: usize = 10;
+
 impl Job {
+    /// Returns whether the job must wait for one of the `working` jobs to end. Jobs that unlock tables, pause,
+    /// cancel or roll back never wait, because they release resources that other jobs wait for.
+    pub(crate) fn lacks_slot<'a>(&self, working: impl Iterator<Item = &'a Job>) -> bool {
+        let is_exempt = self.statement.unlocks()
+            || matches!(
+                self.state,
+                JobState::Cancelling | JobState::Pausing | JobState::RollingBack
+            );
+        !is_exempt
+            && working
+                .filter(|other| other.is_reorg() == self.is_reorg())
+                .count()
+                >= SLOTS
+    }
+
     /// Adds the tables related by foreign keys to `involving`. The job may change them together with the
     /// tables that its statement names, so jobs on them must run serially. A foreign key added after this
     /// call is not covered, but each step reads the tables from the store and so still sees the other job's

@@ -1,26 +1,51 @@
 //! Builds the COMMENTS column of ADMIN SHOW DDL JOBS.
 
-use ilmenite_alter::{JobId, VerifyLevel};
+use ilmenite_alter::VerifyLevel;
 use ilmenite_base::ErrorClass;
 use ilmenite_store::Timestamp;
 use ilmenite_task::RetryStatus;
 
 use super::BlockerRow;
-use crate::job::{BuildCost, Job, JobStage, JobState};
+use super::waits::QueueWait;
+use crate::job::{BuildCost, Job, JobStage, JobState, SLOTS};
 use crate::progress::JobProgress;
+use CommentKind::{Blocker, Error, Note, Summary};
 
-const LAST_ERROR: &str = "last error";
-const BLOCKED: &str = "blocked by connection";
-const ERROR: &str = "error";
 /// The age of a blocking transaction from which the comment says how to end it.
 const ADVICE_AFTER_MS: u64 = 10_000;
-/// Prefixes of the comments that can contain other users' data.
-const PRIVATE_COMMENTS: [&str; 3] = [LAST_ERROR, BLOCKED, ERROR];
 
-pub(super) fn public_comments(comments: &[String]) -> String {
-    let is_public = |part: &&str| !PRIVATE_COMMENTS.iter().any(|start| part.starts_with(start));
-    let public: Vec<&str> = comments.iter().map(String::as_str).filter(is_public).collect();
-    public.join(", ")
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum CommentKind {
+    /// No other column has the information.
+    Note,
+    /// The comment repeats another column.
+    Summary,
+    /// Like `Summary`, but the comment can contain the values of rows.
+    Error,
+    /// Like `Summary`, but the comment can contain another user's statement.
+    Blocker,
+}
+
+#[derive(Default)]
+pub(super) struct Comments(Vec<(CommentKind, String)>);
+
+impl Comments {
+    pub(super) fn add(&mut self, kind: CommentKind, text: impl Into<Option<String>>) {
+        self.0.extend(text.into().map(|text| (kind, text)));
+    }
+
+    pub(super) fn note(&mut self, text: impl Into<Option<String>>) {
+        self.add(Note, text);
+    }
+
+    pub(super) fn has(&self, kind: CommentKind) -> bool {
+        self.0.iter().any(|(known, _)| *known == kind)
+    }
+
+    pub(super) fn join(&self, kinds: &[CommentKind]) -> String {
+        let wanted = self.0.iter().filter(|(kind, _)| kinds.contains(kind));
+        Vec::from_iter(wanted.map(|(_, text)| text.as_str())).join(", ")
+    }
 }
 
 fn describe_sort(actual: &BuildCost) -> String {
@@ -32,27 +57,30 @@ fn describe_sort(actual: &BuildCost) -> String {
     }
 }
 
-fn describe_blockers(job: &Job, blockers: &[BlockerRow], parts: &mut Vec<String>) {
+fn describe_blockers(job: &Job, blockers: &[BlockerRow], parts: &mut Comments) {
     // The list of blockers was read before the job's record. If the job has finished since, the list is stale
     // and is not shown.
     let waits = job.state != JobState::Synced;
     for row in blockers.iter().filter(|b| waits && b.job_id == job.id) {
         let b = &row.blocker;
-        parts.push(format!(
-            "{BLOCKED} {} of node {} ({}) on {} for {} s: {}",
-            b.connection_id,
-            b.node,
-            b.user,
-            b.table,
-            b.age_ms / 1000,
-            b.statement
-        ));
+        parts.add(
+            Blocker,
+            format!(
+                "blocked by connection {} of node {} ({}) on {} for {} s: {}",
+                b.connection_id,
+                b.node,
+                b.user,
+                b.table,
+                b.age_ms / 1000,
+                b.statement
+            ),
+        );
     }
     let is_long = |row: &BlockerRow| {
         row.job_id == job.id && row.blocker.connection_id != 0 && row.blocker.age_ms >= ADVICE_AFTER_MS
     };
     if job.force.is_none() && job.state == JobState::Running && blockers.iter().any(is_long) {
-        parts.push(format!(
+        parts.note(format!(
             "ADMIN FORCE DDL JOBS {} ends the blocking transactions",
             job.id
         ));
@@ -66,68 +94,79 @@ pub(super) fn comments(
     progress: Option<&JobProgress>,
     retry: Option<&RetryStatus>,
     blockers: &[BlockerRow],
-    blocked_by: &[JobId],
+    wait: &QueueWait,
     now: Timestamp,
-) -> Vec<String> {
-    let mut parts: Vec<String> = Vec::new();
+) -> Comments {
+    let mut parts = Comments::default();
     if job.is_reorg() {
-        parts.push(match (job.adds_index(), job.reorg.use_cloud_storage) {
-            (false, _) => "DXF".into(),
-            (true, true) => "ingest, DXF, cloud".into(),
-            (true, false) => "ingest, DXF".into(),
-        });
-        parts.extend(
+        parts.add(
+            Summary,
+            match (job.adds_index(), job.reorg.use_cloud_storage) {
+                (false, _) => "DXF".to_owned(),
+                (true, true) => "ingest, DXF, cloud".into(),
+                (true, false) => "ingest, DXF".into(),
+            },
+        );
+        parts.note(
             job.actual_cost
                 .as_ref()
                 .filter(|actual| actual.entries > 0)
                 .map(describe_sort),
         );
         if job.reorg.concurrency != 4 {
-            parts.push(format!("thread={}", job.reorg.concurrency));
+            parts.note(format!("thread={}", job.reorg.concurrency));
         }
         if job.reorg.batch_size != 256 {
-            parts.push(format!("batch_size={}", job.reorg.batch_size));
+            parts.note(format!("batch_size={}", job.reorg.batch_size));
         }
         if job.reorg.max_write_speed != 0 {
-            parts.push(format!("max_write_speed={}", job.reorg.max_write_speed));
+            parts.note(format!("max_write_speed={}", job.reorg.max_write_speed));
         }
         if !job.reorg.target_scope.is_empty() {
-            parts.push(format!("service_scope={}", job.reorg.target_scope));
+            parts.note(format!("service_scope={}", job.reorg.target_scope));
             if !job.reorg.use_cloud_storage && (job.builds_indexes() || job.statement.imports()) {
-                parts.push("the sort ignores the scope because it uses no object storage".into());
+                parts.note("the sort ignores the scope because it uses no object storage".to_owned());
             }
         }
         match job.reorg.verify {
             VerifyLevel::Full => {}
-            VerifyLevel::Sort => parts.push("verify=sort".into()),
-            VerifyLevel::Off => parts.push("verify=off".into()),
+            VerifyLevel::Sort => parts.note("verify=sort".to_owned()),
+            VerifyLevel::Off => parts.note("verify=off".to_owned()),
         }
     }
     if let Some(progress) = progress {
-        parts.push(format!("{} {:.0}%", progress.phase, progress.percent));
+        parts.add(Summary, format!("{} {:.0}%", progress.phase, progress.percent));
     }
     if let Some(retry) = retry {
-        parts.push(format!(
-            "{LAST_ERROR}: {} ({}), attempt {}, next try in {} s",
-            retry.error.message,
-            retry.error.class.as_str(),
-            retry.attempts,
-            retry.next_try_ms.saturating_sub(now.millis()).div_ceil(1000)
-        ));
+        parts.add(
+            Error,
+            format!(
+                "last error: {} ({}), attempt {}, next try in {} s",
+                retry.error.message,
+                retry.error.class.as_str(),
+                retry.attempts,
+                retry.next_try_ms.saturating_sub(now.millis()).div_ceil(1000)
+            ),
+        );
     }
     describe_blockers(job, blockers, &mut parts);
-    if !blocked_by.is_empty() {
-        let ids: Vec<String> = blocked_by.iter().map(ToString::to_string).collect();
-        parts.push(format!("waits for job {}", ids.join(", ")));
+    if wait.lacks_slot {
+        parts.note(format!(
+            "waits until one of the {SLOTS} working jobs of its kind ends or is paused"
+        ));
+    }
+    if !wait.jobs.is_empty() {
+        let ids: Vec<String> = wait.jobs.iter().map(ToString::to_string).collect();
+        parts.add(Summary, format!("waits for job {}", ids.join(", ")));
     }
     if job.stage == JobStage::Postponed {
-        parts.push(format!(
+        parts.note(format!(
             "built and verified, ADMIN COMPLETE DDL JOBS {} makes it visible",
             job.id
         ));
     }
     if !job.pause_reason.is_empty() {
-        parts.push(job.pause_reason.clone());
+        parts.note(job.pause_reason.clone());
     }
     if let Some(error) = &job.error {
         let class = error.class();
@@ -136,11 +175,12 @@ pub(super) fn comments(
         } else {
             format!(" ({})", class.as_str())
         };
-        parts.push(format!("{ERROR} {}: {error}{class}", error.code()));
+        parts.add(Error, format!("error {}: {error}{class}", error.code()));
     }
-    parts.extend(
+    parts.note(
         job.retried_by
             .map(|id| format!("job {id} repeats the undo without the violated rule")),
     );
+    parts.note(job.is_purged().then(|| "purged".to_owned()));
     parts
 }

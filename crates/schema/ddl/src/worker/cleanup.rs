@@ -2,16 +2,20 @@
 //! crashed or stalled node can leave: sort files, garbage collection holds, and the keys noted by DML for
 //! reconciling a unique index.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use ilmenite_alter::{DdlError, JobId, Result};
-use ilmenite_catalog::pending_deletion;
+use ilmenite_base::Subscription;
+use ilmenite_catalog::{OwnerService, OwnerTerm, PeriodicService, ServiceResult, pending_deletion};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions};
 use ilmenite_table::{all_notes, note_owner, note_range};
 use ilmenite_task::Task;
+use tokio::time::Instant;
 
 use super::Worker;
-use crate::job::{delete_range_job, hold_job};
+use crate::job::{delete_range_job, hold_job, job_key};
 use ilmenite_backfill::StorageLocation;
 
 /// The interval between periodic scans for orphaned data.
@@ -29,93 +33,101 @@ const RANGES_INTERVAL: Duration = Duration::from_secs(30);
 /// for each partition.
 const RANGES_PER_BATCH: usize = 512;
 
+/// The service that deletes scheduled key ranges. It also removes orphaned data at the start of each owner term
+/// and periodically.
+struct Reaper {
+    worker: Arc<Worker>,
+    ended: Subscription,
+    /// The term and time of the last listing of ranges, and of the last scan for orphans.
+    listed: Option<(OwnerTerm, Instant)>,
+    scrubbed: Option<(OwnerTerm, Instant)>,
+}
+
+impl OwnerService for Reaper {
+    fn round<'a>(&'a mut self, term: &'a OwnerTerm) -> BoxFuture<'a, ServiceResult> {
+        Box::pin(async move {
+            self.ended.mark_seen();
+            let is_due = |last: &Option<(OwnerTerm, Instant)>, interval| {
+                last.as_ref()
+                    .is_none_or(|(then, at)| then != term || at.elapsed() > interval)
+            };
+            if is_due(&self.listed, RANGES_INTERVAL) {
+                self.worker.list_ranges().await?;
+                self.listed = Some((term.clone(), Instant::now()));
+            }
+            let deleted = self.worker.delete_ranges().await;
+            if is_due(&self.scrubbed, SCRUB_INTERVAL) {
+                self.worker.scrub().await?;
+                self.scrubbed = Some((term.clone(), Instant::now()));
+            }
+            Ok(deleted?)
+        })
+    }
+
+    fn wait(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let _ = tokio::time::timeout(self.worker.poll, self.ended.notified()).await;
+        })
+    }
+}
+
+/// The service that deletes the files that finished tasks left in object storage, releases the snapshots that
+/// finished jobs still protect from garbage collection, and deletes dropped objects whose undo window has expired.
+struct Sweeper {
+    worker: Arc<Worker>,
+    holds_due: Instant,
+    retention_due: Instant,
+    short_since: Option<Instant>,
+}
+
+impl PeriodicService for Sweeper {
+    fn pause(&self) -> Duration {
+        SWEEP_INTERVAL
+    }
+
+    /// Attempts each cleanup, even if an earlier one has failed.
+    fn run<'a>(&'a mut self, _: &'a OwnerTerm) -> BoxFuture<'a, ServiceResult> {
+        Box::pin(async move {
+            let mut result = self.worker.sweep().await;
+            let began = Instant::now();
+            if began >= self.retention_due {
+                result = result.and(self.worker.release_retained(&mut self.short_since).await);
+                // The scan is rate-limited because it reads every dropped table that is retained for recovery,
+                // and thousands of tables can be dropped in a day.
+                self.retention_due = Instant::now() + began.elapsed() * RETENTION_PAUSE_FACTOR;
+            }
+            if began >= self.holds_due {
+                self.worker.release_orphaned_holds().await?;
+                self.holds_due = Instant::now() + HOLDS_INTERVAL;
+            }
+            Ok(result?)
+        })
+    }
+}
+
 impl Worker {
-    /// Deletes scheduled key ranges until the worker stops. It also removes orphaned data at the start of
-    /// each owner term and periodically.
-    pub(crate) async fn run_reaper(self: std::sync::Arc<Self>) {
+    /// Runs the background cleanups until the worker stops.
+    pub(crate) async fn run_cleanup(self: Arc<Self>) {
+        let sweeper = Sweeper {
+            worker: self.clone(),
+            holds_due: Instant::now(),
+            retention_due: Instant::now(),
+            short_since: None,
+        };
+        self.catalog.spawn_periodic("DDL sweeper", &self.stop, sweeper);
         // Only this node can clean up its local sort directory, so it does that even if it is not the owner.
         if let Err(error) = self.scrub_scratch().await {
             tracing::warn!(%error, "failed to remove leftover files from the sort directory at startup");
         }
-        let mut ended = self.ended.subscribe();
-        let mut scrubbed: Option<(ilmenite_catalog::OwnerTerm, tokio::time::Instant)> = None;
-        let mut listed: Option<(ilmenite_catalog::OwnerTerm, tokio::time::Instant)> = None;
-        loop {
-            ended.mark_seen();
-            if let Some(term) = self.catalog.owner_term() {
-                let due = listed
-                    .as_ref()
-                    .is_none_or(|(last_term, at)| *last_term != term || at.elapsed() > RANGES_INTERVAL);
-                if due {
-                    match self.list_ranges().await {
-                        Ok(()) => listed = Some((term.clone(), tokio::time::Instant::now())),
-                        Err(error) => {
-                            tracing::warn!(%error, "failed to list the key ranges scheduled for deletion; retrying later")
-                        }
-                    }
-                }
-                if let Err(error) = self.delete_ranges().await {
-                    tracing::warn!(%error, "failed to delete the key ranges of dropped objects; retrying later");
-                }
-                let due = scrubbed
-                    .as_ref()
-                    .is_none_or(|(last_term, at)| *last_term != term || at.elapsed() > SCRUB_INTERVAL);
-                if due {
-                    match self.scrub().await {
-                        Ok(()) => scrubbed = Some((term, tokio::time::Instant::now())),
-                        Err(error) => {
-                            tracing::warn!(%error, "failed to clean up orphaned DDL data; retrying later")
-                        }
-                    }
-                }
-            }
-            tokio::select! {
-                biased;
-                _ = self.stop.cancelled() => return,
-                _ = ended.notified() => {}
-                _ = tokio::time::sleep(self.poll) => {}
-            }
-        }
-    }
-
-    /// Runs periodic cleanups until the worker stops. It deletes the files that finished tasks left in object
-    /// storage, releases the snapshots that finished jobs still protect from garbage collection, and deletes
-    /// dropped objects whose undo window has expired.
-    pub(crate) async fn run_sweeper(self: std::sync::Arc<Self>) {
-        let mut holds_at: Option<tokio::time::Instant> = None;
-        let mut short_since = None;
-        let mut retention_due = tokio::time::Instant::now();
-        loop {
-            if self.catalog.owner_term().is_some() {
-                if let Err(error) = self.sweep().await {
-                    tracing::warn!(%error, "failed to check object storage for leftovers of finished tasks; retrying later");
-                }
-                let began = tokio::time::Instant::now();
-                if began >= retention_due {
-                    if let Err(error) = self.release_retained(&mut short_since).await {
-                        tracing::warn!(%error, "failed to delete dropped tables, indexes or columns that no longer need to be \
-                             retained for an undo; retrying later");
-                    }
-                    // The scan is rate-limited because it reads every dropped table that is retained for
-                    // recovery, and thousands of tables can be dropped in a day.
-                    retention_due = tokio::time::Instant::now() + began.elapsed() * RETENTION_PAUSE_FACTOR;
-                }
-                if holds_at.is_none_or(|at| at.elapsed() > HOLDS_INTERVAL) {
-                    match self.release_orphaned_holds().await {
-                        Ok(()) => holds_at = Some(tokio::time::Instant::now()),
-                        Err(error) => {
-                            tracing::warn!(%error, "failed to check whether finished DDL jobs still protect snapshots from \
-                                 garbage collection; retrying later")
-                        }
-                    }
-                }
-            }
-            tokio::select! {
-                biased;
-                _ = self.stop.cancelled() => return,
-                _ = tokio::time::sleep(SWEEP_INTERVAL) => {}
-            }
-        }
+        let mut reaper = Reaper {
+            worker: self.clone(),
+            ended: self.ended.subscribe(),
+            listed: None,
+            scrubbed: None,
+        };
+        self.catalog
+            .while_owner("DDL cleanup", &self.stop, &mut reaper)
+            .await;
     }
 
     async fn sweep(&self) -> Result<()> {
@@ -190,7 +202,7 @@ impl Worker {
     /// left for later. Returns whether all ranges are deleted.
     async fn delete_ranges_of(&self, id: JobId) -> Result<bool> {
         let ranges = self.rows.delete_ranges_of(id).await?;
-        if !ranges.is_empty() && self.rows.job(id).await?.is_some() {
+        if !ranges.is_empty() && self.store.newest(&job_key(id)).await?.is_some() {
             return Ok(false);
         }
         let mut deleted = 0;
@@ -226,16 +238,20 @@ impl Worker {
         pending_deletion::forget_old(&self.store).await?;
         // The statistics of active jobs' tables must be kept too, because an import stores statistics for its
         // shadow table before that table appears in this node's schema.
-        let live = self.rows.jobs().await?;
+        let live = self.rows.every_job().await?;
         let shadow_tables = live.iter().filter_map(|job| job.value.shadow_table.as_ref());
         let mut pending_tables: Vec<i64> = shadow_tables.map(|shadow_table| shadow_table.id).collect();
         pending_tables.extend(live.iter().map(|job| job.value.table_id));
+        // So does a job that copies its table under a new id.
+        let view = self.catalog.view();
+        let copy_id = |table| Some(view.table_by_id(table)?.target_layout()?.table.id);
+        pending_tables.extend(live.iter().filter_map(|job| copy_id(job.value.table_id)));
         let exists =
             |table: i64| pending_tables.contains(&table) || self.catalog.view().table_by_id(table).is_some();
         ilmenite_stats::remove_orphans(&self.store, exists).await?;
         self.delete_unused_models().await?;
         let notes = self.noted_indexes().await?;
-        let jobs = self.rows.jobs().await?;
+        let jobs = self.rows.every_job().await?;
         for (table, index) in notes {
             let owned = jobs.iter().any(|job| {
                 job.value.table_id == table
@@ -272,7 +288,7 @@ impl Worker {
         if job_holds.is_empty() {
             return Ok(());
         }
-        let jobs = self.rows.jobs().await?;
+        let jobs = self.rows.every_job().await?;
         for (hold, job) in job_holds {
             if !jobs.iter().any(|live| live.value.id == job) {
                 self.store.release_gc_hold(&hold.id).await?;

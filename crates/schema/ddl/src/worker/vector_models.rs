@@ -42,7 +42,7 @@ impl Worker {
     pub(super) async fn delete_unused_models(&self) -> Result<()> {
         let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
         let view = self.catalog.view();
-        let (jobs, dropped) = (self.rows.jobs().await?, self.rows.dropped_tables().await?);
+        let (jobs, dropped) = (self.rows.every_job().await?, self.rows.dropped_tables().await?);
         let version = MetaReader::at(&self.store, self.store.timestamp().await?)
             .schema_version()
             .await?;

@@ -41,8 +41,9 @@ async fn expired_jobs_are_deleted_unless_they_can_be_undone() {
     let all = history(&node).await;
     assert_eq!(all.len(), 44);
 
-    let keeps_all = node.ddl.clone().limit_history(|| Some(Duration::from_secs(3600)));
-    let _ = tokio::time::timeout(Duration::from_millis(2500), keeps_all).await;
+    let stop = tokio_util::sync::CancellationToken::new();
+    node.ddl.limit_history(&stop, || Some(Duration::from_secs(3600)));
+    tokio::time::sleep(Duration::from_millis(2500)).await;
     assert_eq!(history(&node).await, all);
 
     let pruned = async {
@@ -50,10 +51,10 @@ async fn expired_jobs_are_deleted_unless_they_can_be_undone() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    tokio::select! {
-        () = node.ddl.clone().limit_history(|| Some(Duration::ZERO)) => {}
-        ended = tokio::time::timeout(Duration::from_secs(60), pruned) => ended.expect("two jobs remain"),
-    }
+    node.ddl.limit_history(&stop, || Some(Duration::ZERO));
+    let ended = tokio::time::timeout(Duration::from_secs(60), pruned).await;
+    ended.expect("two jobs remain");
+    stop.cancel();
     let mut settings = JobSettings::default();
     let statement = node.ddl.prepare_undo(undoable, &mut settings).await.unwrap();
     node.run_with(statement, settings).await.unwrap();

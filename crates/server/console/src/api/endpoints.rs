@@ -141,11 +141,11 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     .replies(Reply::Trace),
     post(
         "/jobs/{job}",
-        "Pause, resume, cancel, complete, undo or throttle a job",
+        "Pause, resume, cancel, force, complete, undo or throttle a job",
         |f| actions::control_job(job(f)?, f),
     )
     .with(&[
-        required("act", "string", "pause, resume, cancel, complete, undo or speed"),
+        required("act", "string", "pause, resume, cancel, force, complete, undo or speed"),
         optional("threads", "integer", "For speed: the number of threads per node"),
         optional(
             "write_speed",

@@ -26,22 +26,6 @@ const PHASES: [&str; 5] = ["read-index", "merge-sort", "write&ingest", "reconcil
 /// The maximum number of subtasks drawn. The newest ones are preferred.
 const SUBTASKS: usize = 600;
 
-/// The prefixes of the comma-separated items in a job's COMMENTS column that the job page shows elsewhere,
-/// and therefore omits from its notes.
-const COMMENTS_SHOWN_ELSEWHERE: [&str; 11] = [
-    "ingest",
-    "DXF",
-    "cloud",
-    "last error:",
-    "attempt ",
-    "next try in ",
-    "error ",
-    "blocked by connection ",
-    "waits for job ",
-    "bottleneck: ",
-    "undone by job ",
-];
-
 struct Job(i64);
 
 pub(super) async fn show(request: PageRequest, Path(id): Path<i64>) -> Response {
@@ -93,7 +77,7 @@ impl Page for Job {
                 @for part in jobs.rows().skip(1) {
                     p { (part.text("JOB_TYPE").trim_end_matches(" /* subjob */")) ": " (part.text("SCHEMA_STATE")) }
                 }
-                (facts(job, blockers))
+                (facts(job))
                 @if let Some(blockers) = blockers {
                     h2 { "Blocking transactions" }
                     p { "The job continues when these transactions end." }
@@ -186,7 +170,7 @@ fn heading(job: Row<'_>) -> Markup {
     }
 }
 
-fn facts(job: Row<'_>, blockers: Option<&ResultSet>) -> Markup {
+fn facts(job: Row<'_>) -> Markup {
     let text = |column| job.get(column).map(|text| html! { (text) });
     let time = |column| job.get(column).map(widgets::time);
     let bottleneck = job.get("BOTTLENECK").map(|value| match value {
@@ -205,7 +189,7 @@ fn facts(job: Row<'_>, blockers: Option<&ResultSet>) -> Markup {
         ("Schema state", text("SCHEMA_STATE")),
         ("Bottleneck", bottleneck.map(|name| html! { (name) })),
     ];
-    let notes = notes(job, blockers);
+    let notes = job.text("NOTES");
     html! {
         dl.facts {
             @for (name, fact) in facts {
@@ -214,28 +198,6 @@ fn facts(job: Row<'_>, blockers: Option<&ResultSet>) -> Markup {
             @if !notes.is_empty() { div.notes { dt { "Notes" } dd { (notes) } } }
         }
     }
-}
-
-/// Returns the job's COMMENTS without the parts that the page shows elsewhere.
-fn notes(job: Row<'_>, blockers: Option<&ResultSet>) -> String {
-    let statements = blockers.into_iter().flat_map(ResultSet::rows);
-    let statements = statements.filter_map(|blocker| blocker.get("STATEMENT"));
-    // COMMENTS is split at commas. First remove the error text and the blocking statements that it quotes,
-    // because they may contain commas.
-    let quoted = statements.chain(job.get("ERROR")).filter(|text| !text.is_empty());
-    let comments = quoted.fold(job.text("COMMENTS").to_owned(), |comments, text| {
-        comments.replace(&format!(": {text}"), ": ")
-    });
-    let progress = format!("{} ", job.text("PHASE"));
-    let is_shown_elsewhere = |part: &str| {
-        COMMENTS_SHOWN_ELSEWHERE.iter().any(|start| part.starts_with(start))
-            || (part.starts_with(&progress) && part.ends_with('%'))
-            // A bare number is the continuation of an item such as "waits for job 1, 2", which was split at
-            // its comma.
-            || part.parse::<i64>().is_ok()
-    };
-    let parts = comments.split(", ").filter(|part| !is_shown_elsewhere(part));
-    parts.collect::<Vec<_>>().join(", ")
 }
 
 /// A row of the table of a job's totals: its label, the names of the result columns that hold the actual and

@@ -1,4 +1,4 @@
-//! Renders and handles the buttons that pause, resume, cancel, complete, undo or throttle a job.
+//! Renders and handles the buttons that pause, resume, cancel, force, complete, undo or throttle a job.
 
 use axum::extract::Path;
 use axum::response::{Redirect, Response};
@@ -36,8 +36,14 @@ pub(super) fn controls(job: Row<'_>, has_super: bool, viewer: &SessionUser) -> M
             @if offer == "undo" {
                 (widgets::confirmed("undo", "Undo", "Starts a new job that reverses this change.", button("undo", &format!("Undo job {id}"))))
             }
+            @if job.get("BLOCKED_BY").is_some() && state != "queueing" {
+                @let explanation = "Closes every connection whose transaction blocks the job, until the job ends. Those transactions roll back.";
+                (widgets::confirmed("force", "Force", explanation, form(html! {
+                    button.bad name="act" value="force" { "Force job " (id) }
+                })))
+            }
             @if state == "paused" { (button("resume", "Resume")) }
-            @if matches!(state, "running" | "queueing" | "paused" | "pausing") {
+            @if matches!(state, "running" | "queueing" | "paused" | "pausing" | "unreadable") {
                 @let explanation = "Stops the job and rolls back its work. The table keeps its current definition.";
                 (widgets::confirmed("cancel", "Cancel", explanation, form(html! {
                     button.bad name="act" value="cancel" { "Cancel job " (id) }

@@ -36,6 +36,8 @@ pub(super) struct ScanGate {
     pub holds_region_lookups: bool,
     /// The number of keys of other tables that each region reports.
     pub other_keys: u64,
+    /// The number of job records that scans of the DDL history were allowed to return.
+    pub history_limit: usize,
 }
 
 /// Starts a node whose full table scans pass through the returned gate, which is open.
@@ -102,6 +104,9 @@ impl Scan for GatedTableScan {
 #[boxed_async]
 impl Store for GatedSharedStore {
     fn scan(&self, range: KeyRange, ts: Timestamp, options: ScanOptions) -> Result<Box<dyn Scan>> {
+        if range.start.starts_with(b"i/ddl/history/") {
+            self.gate.send_modify(|gate| gate.history_limit += options.limit);
+        }
         let is_of_rows = options.bypass_cache && range.start.starts_with(b"t");
         let scan = self.store.scan(range.clone(), ts, options)?;
         if !is_of_rows {
