@@ -22,6 +22,7 @@ use super::column::{
     set_origin_default_if_required,
 };
 use super::column_defaults::{begin_fills, check_defaults};
+use super::column_diff::compare;
 use super::expressions::{
     add_hidden_columns, begin_checks, begin_renames, check_column_dependencies, check_names_read,
     complete_action, drop_unused_hidden_columns, drops_reader_of_renamed, end_checks, end_renames,
@@ -83,12 +84,14 @@ pub fn begin_alter(
     }
     check_auto_increment(&preview)?;
     let numbered = begin_numbering(table, &mut preview, &mut subjobs)?;
+    // This must precede the shadow columns, which take over the values that an undo restores.
+    let differing = compare(table, &preview)?.differing;
     let shadow_subjobs = begin_type_changes(table, &preview, &subjobs, job, zone)?;
     begin_checks(table, &subjobs);
     begin_renames(table, &preview);
     check_names_read(table, &preview)?;
     subjobs.extend(shadow_subjobs);
-    plan_partitions(table, &mut preview, &mut subjobs)?;
+    plan_partitions(table, &mut preview, &mut subjobs, &differing)?;
     number_shadow_column(table, &preview, &mut subjobs);
     if let Some(id) = numbered {
         cluster_by(&mut preview, id);

@@ -5,12 +5,13 @@
 //! copy if it has PARTITION BY, REMOVE PARTITIONING or ORDER BY, if it clusters the primary key, or if it
 //! changes a partitioned table's partitioning columns or clustered key.
 
+use std::collections::BTreeSet;
+
 use ilmenite_catalog::{ColumnInfo, Name, RepartitionTarget, SchemaState, TableInfo, TargetLayout};
 use ilmenite_error::Error;
 use ilmenite_table::Partitioner;
 
 use super::alter::apply_all;
-use super::column_diff::compare;
 use super::index::{GLOBAL_AND_CLUSTERED, global_index_info};
 use super::leaves_clustered_key;
 use super::partition::{name_key_columns, with_all_partitions_new};
@@ -103,11 +104,15 @@ fn check_partitioning_columns_stay(table: &TableInfo, actions: &[AlterAction]) -
 
 /// Returns whether a statement without a partitioning clause can move rows to other partitions, and checks
 /// the partitioning against the new column types.
-fn moves_rows(table: &TableInfo, after: &mut TableInfo, subjobs: &[SubJob]) -> Result<bool> {
+fn moves_rows(
+    table: &TableInfo,
+    after: &mut TableInfo,
+    subjobs: &[SubJob],
+    differing: &BTreeSet<String>,
+) -> Result<bool> {
     let Some(old) = &table.partition else {
         return Ok(false);
     };
-    let differing = compare(table, after)?.differing;
     let mut moves = false;
     for column in partitioning_columns(&table.clone())? {
         if let Some(new) = after.column_by_id(column.id)
@@ -136,10 +141,12 @@ fn moves_rows(table: &TableInfo, after: &mut TableInfo, subjobs: &[SubJob]) -> R
 
 /// Decides whether the job copies the rows to new partitions, or removes the partitions. If so, completes the
 /// partitioning of `after`, the final definition, and records it in a subjob with the scope of every index.
+/// `differing` names the columns whose values the job converts, numbers or restores.
 pub(super) fn plan_partitions(
     table: &mut TableInfo,
     after: &mut TableInfo,
     subjobs: &mut Vec<SubJob>,
+    differing: &BTreeSet<String>,
 ) -> Result<()> {
     let leaves_key = leaves_clustered_key(table, after);
     let requested = match planned_partitioning(subjobs) {
@@ -148,7 +155,8 @@ pub(super) fn plan_partitions(
             let changes_keys = leaves_key
                 || !sort_columns(subjobs).is_empty()
                 || (clusters_key(subjobs) && !after.has_clustered_key());
-            if !(moves_rows(table, after, subjobs)? || (table.partition.is_some() && changes_keys)) {
+            if !(moves_rows(table, after, subjobs, differing)? || (table.partition.is_some() && changes_keys))
+            {
                 return Ok(());
             }
             Vec::new()

@@ -502,3 +502,43 @@ async fn comments_show_the_size_of_retained_values() {
     }
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restored_values_move_their_rows_to_the_right_partitions() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    for (definition, value, clause, later) in [
+        (
+            "INT, UNIQUE (c)) PARTITION BY HASH (c) PARTITIONS 4",
+            "0",
+            "INT AUTO_INCREMENT",
+            "DO 0",
+        ),
+        (
+            "DATETIME(1)) PARTITION BY RANGE COLUMNS (c)
+             (PARTITION a VALUES LESS THAN ('2026-01-01'), PARTITION b VALUES LESS THAN (MAXVALUE))",
+            "2025-12-31 23:59:59.6",
+            "DATETIME",
+            "ALTER TABLE t MODIFY c DATETIME(1)",
+        ),
+        (
+            "DECIMAL(3,1))",
+            "0.6",
+            "INT",
+            "ALTER TABLE t MODIFY c DECIMAL(3,1); ALTER TABLE t PARTITION BY KEY (c) PARTITIONS 7",
+        ),
+    ] {
+        let script = format!(
+            "CREATE TABLE t (id INT, c {definition}; INSERT INTO t VALUES (1, '{value}'); ALTER TABLE t MODIFY c {clause}"
+        );
+        let job = change(a, &script).await;
+        run(a, later).await;
+        assert_eq!(undone(a, &job).await, [value]);
+        assert_eq!(
+            rows(a, &format!("SELECT id FROM t WHERE c = '{value}'")).await,
+            ["1"]
+        );
+        run(a, "ADMIN CHECK TABLE t; DROP TABLE t").await;
+    }
+    node.stop().await;
+}
