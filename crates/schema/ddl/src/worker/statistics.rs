@@ -63,9 +63,15 @@ impl Worker {
         let (analyzed, columns) = match layout {
             Some(layout) => {
                 let ids = layout.table.columns.iter().map(|column| column.id);
+                let old_id = |id| {
+                    replacements
+                        .iter()
+                        .find(|(_, new)| *new == id)
+                        .map_or(id, |(old, _)| *old)
+                };
                 (
                     layout.table.clone().into(),
-                    Vec::from_iter(ids.filter(|id| known.column(*id).is_some())),
+                    Vec::from_iter(ids.filter(|id| known.column(old_id(*id)).is_some())),
                 )
             }
             None => {
