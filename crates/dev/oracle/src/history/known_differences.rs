@@ -15,7 +15,24 @@ pub(super) async fn different_outcome(
     reference: &mut Client,
 ) -> Option<&'static str> {
     match (ours, theirs) {
-        (Outcome::Error { code, text }, _) => only_ours_fails(sql, table, *code, text),
+        (
+            Outcome::Error {
+                code: 1048 | 1138 | 1265,
+                ..
+            },
+            _,
+        ) if sql.contains("timestamp NOT NULL") => {
+            Some("MySQL replaces NULL with the current time when a TIMESTAMP becomes NOT NULL")
+        }
+        (Outcome::Error { .. }, _) => None,
+        (_, Outcome::Error { code: 1101, .. }) if sql.contains("SET DEFAULT NULL") => {
+            Some("MySQL refuses SET DEFAULT NULL for a TEXT column, whose default is NULL anyway")
+        }
+        (_, Outcome::Error { code: 1292, .. })
+            if sql.starts_with("DELETE") && table.columns.iter().any(Column::is_virtual) =>
+        {
+            Some("MySQL cannot delete a row for which a virtual column raises a warning")
+        }
         (_, Outcome::Error { code: 1067, text }) if has_position_as_default(sql, table, text) => {
             Some("Ilmenite accepts a member's position as the default of an ENUM or SET column")
         }
@@ -78,18 +95,6 @@ fn has_position_as_default(sql: &str, table: &ParsedTableDefinition, text: &str)
                 .trim_start_matches('\'')
                 .starts_with(|c: char| c.is_ascii_digit())
     })
-}
-
-fn only_ours_fails(
-    sql: &str,
-    _table: &ParsedTableDefinition,
-    code: u16,
-    _text: &str,
-) -> Option<&'static str> {
-    if [1048, 1138, 1265].contains(&code) && sql.contains("timestamp NOT NULL") {
-        return Some("MySQL replaces NULL with the current time when a TIMESTAMP becomes NOT NULL");
-    }
-    None
 }
 
 fn only_their_alter_fails(
