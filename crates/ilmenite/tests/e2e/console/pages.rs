@@ -159,8 +159,19 @@ async fn job_is_shown_as_blocked_by_a_transaction_or_an_earlier_job() {
         "{page}"
     );
     assert_eq!(root.get("/").await.body.matches(">blocked<").count(), 2);
-    run(&mut blocker, "COMMIT").await;
+    within(60, "the report of the stall", async {
+        let gauge = r#"ilmenite_ddl_job_stalled_seconds{reason="transaction"} "#;
+        let is_stalled = |line: &str| line.strip_prefix(gauge).is_some_and(|seconds| seconds != "0");
+        while !root.get("/metrics").await.body.lines().any(is_stalled) {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    })
+    .await;
+    let path = format!("/jobs/{first}");
+    assert!(root.get(&path).await.body.contains(r#"value="force""#));
+    assert_eq!(root.post(&path, &[("act", "force")]).await.status, 303);
     run(&mut conn, &format!("ADMIN WAIT FOR DDL JOBS {second}")).await;
+    assert_eq!(value(&mut conn, "SELECT COUNT(*) FROM t").await, "0");
     assert!(!root.get("/").await.body.contains(">blocked<"));
 }
 
