@@ -124,12 +124,12 @@ fn deliberate_bugs_are_detected() {
     let mut undetected = Vec::new();
     for mutation in Mutation::ALL {
         let seed = match mutation {
-            Mutation::NoReconcile => 37,
-            Mutation::NoLeaseCheck => 15,
+            Mutation::NoReconcile => 5,
+            Mutation::NoLeaseCheck => 57,
             Mutation::ErrorIsEmpty => 11,
             Mutation::GapInRanges => 1,
             Mutation::LockRecordsLeft => 5,
-            Mutation::NoFencing => 4,
+            Mutation::NoFencing => 7,
             Mutation::GoesOnWriting => 24,
             Mutation::EntriesLeft => 27,
             // Random seeds rarely expose this bug, because two rows must have the same index key at a precise
