@@ -366,7 +366,7 @@ async fn transaction_that_blocks_an_import_cannot_make_conflicting_writes() {
     for (imported, read, write, code) in [
         (2, "c", "INSERT INTO c VALUES (1)", 1213),
         (3, "c", "DELETE FROM p WHERE a = 3", 1213),
-        (4, "p", "DELETE FROM p WHERE a = 4", 1412),
+        (4, "p", "DELETE FROM p WHERE a = 4", 1451),
     ] {
         run(&mut a, "BEGIN").await;
         run(&mut a, &format!("SELECT * FROM {read}")).await;
