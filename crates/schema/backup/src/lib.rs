@@ -20,8 +20,7 @@
 //! - `document` and `runs`: the two kinds of objects at a destination. `location` compares destinations.
 //! - `jobs`: the job record of each task, which holds the storage URI and the cancellation flag.
 //! - `scope` and `snapshot`: select the tables and read their keys at one timestamp. `contents` leaves out
-//! the
-//!   values of dropped columns.
+//!   the values of dropped columns.
 
 // Hash iteration order is random, and a simulation run must be reproducible from its seed.
 #![deny(clippy::iter_over_hash_type)]

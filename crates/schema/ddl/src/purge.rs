@@ -2,11 +2,9 @@
 //!
 //! 1. `prepare_purge` checks that the job has something to purge.
 //! 2. `end_undo_window` marks the job in the history, which refuses every later undo, and releases its
-//! dropped
-//!    tables and partitions.
+//!    dropped tables and partitions.
 //! 3. The caller runs `release_statements` as ordinary jobs, because retained indexes and columns are part of
-//! a
-//!    table's definition.
+//!    a table's definition.
 //!
 //! An interrupted purge can be repeated. Otherwise its objects are released when the window would have ended.
 
