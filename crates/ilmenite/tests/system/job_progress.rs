@@ -18,11 +18,15 @@ use crate::support::{Server, job, rows, run, value, within};
 const CLIENTS: usize = 8;
 
 /// Runs one transaction after another on `t`. Each lasts one to two times `unit`. A killed connection panics.
+/// The UPDATE matches no row, because waiting for each other's row locks would lengthen the transactions.
 async fn keep_busy(mut conn: Conn, number: usize, unit: Duration, stop: &CancellationToken) {
     let mut rng = StdRng::seed_from_u64(seed() + number as u64);
     while !stop.is_cancelled() {
         run(&mut conn, "BEGIN").await;
-        match conn.query_drop("UPDATE t SET hits = hits + 1 WHERE a = 0").await {
+        match conn
+            .query_drop("UPDATE t SET hits = hits + 1 WHERE a = 999")
+            .await
+        {
             // The change may have dropped or rewritten the table.
             Err(Error::Server(error)) if matches!(error.code, 1146 | 1412) => {}
             result => result.expect("the transaction is not killed"),
