@@ -420,7 +420,7 @@ impl StepCatalog {
         Ok(())
     }
 
-    /// Resets the counter of the table's `RowNumbering`, and makes all nodes forget what they know about it.
+    /// Resets the counter of the table's `RowNumbering`, and makes all nodes discard their cached numbers.
     pub(super) fn reset_row_numbers(
         &mut self,
         txn: &mut Transaction,

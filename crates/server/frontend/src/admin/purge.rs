@@ -40,7 +40,7 @@ async fn purge_job(ctx: &mut SessionContext, id: JobId) -> Result<()> {
     for statement in ddl.release_statements(id).await? {
         ctx.table_locks.check_ddl(&statement)?;
     }
-    // The window ends first, so that no undo finds only a part of what the job has retained.
+    // The window ends first, so that no undo finds only a part of the retained data.
     ddl.end_undo_window(id).await?;
     for _ in 0..RELEASE_ATTEMPTS {
         for statement in ddl.release_statements(id).await? {
