@@ -19,6 +19,10 @@ use crate::schedule::{QUEUES, Queue, QueueEntry};
 use crate::{PAGE_SUBTASKS, Progress, Subtask, SubtaskState, Task, keys, metrics};
 
 const MAX_SPREAD: u64 = 4096;
+/// The number of sequence numbers that are examined from a randomly chosen one. If all are claimed, the node
+/// takes the first entry. A longer scan would pass the same delete markers repeatedly, and would lead all
+/// nodes to the entry after them while the first entry stays in place.
+const PROBED_ENTRIES: u64 = 4;
 /// The number of entries per request after the first entry of a scan was left to another node.
 const SKIPPED_ENTRIES: usize = 64;
 /// The number of other nodes' ledgers from which a joining node learns where the queues start.
@@ -150,8 +154,9 @@ impl QueueSearch<'_> {
                 0 => 0,
                 spread => (rng::fraction() * spread as f64) as u64,
             };
+            let probed = start + offset..end.min(start + offset + PROBED_ENTRIES);
             if offset > 0
-                && let Some(entry) = self.entries(queue, start + offset..end, 1).await?.pop()
+                && let Some(entry) = self.entries(queue, probed, 1).await?.pop()
                 && self.should_claim(&entry.value).await?
             {
                 return Ok(Some(entry));
