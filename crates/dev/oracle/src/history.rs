@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::client::{Client, ServerEndpoint};
-use crate::server::{Server, StoreKind};
+use crate::server::{PeerMode, Server, StoreKind};
 use server_pair::{ComparedServers, HistoryStopReason};
 use statements::Generator;
 use steps::History;
@@ -57,7 +57,7 @@ struct HistoryStats {
 pub async fn histories(settings: HistorySettings) -> Result<Vec<String>, String> {
     let program = &settings.server;
     let reference = match &settings.mysqld {
-        Some(mysqld) => Server::peer(Some(mysqld)).await?.0,
+        Some(mysqld) => Server::peer_with(Some(mysqld), PeerMode::Logging).await?.0,
         None => Server::ilmenite(program).await?,
     };
     // MySQL needs `innodb_file_per_table` for partitioned tables. If the reference server is a second

@@ -33,6 +33,14 @@ pub(super) async fn different_outcome(
         {
             Some("MySQL cannot delete a row for which a virtual column raises a warning")
         }
+        (_, Outcome::Error { code, text })
+            if sql.starts_with("REPLACE")
+                && misfit_column(table, *code, text).is_some_and(Column::is_virtual) =>
+        {
+            succeeds_in_empty_table(sql, reference)
+                .await
+                .then_some("MySQL cannot replace a row whose virtual column does not fit")
+        }
         (_, Outcome::Error { code: 1067, text }) if has_position_as_default(sql, table, text) => {
             Some("Ilmenite accepts a member's position as the default of an ENUM or SET column")
         }
@@ -46,6 +54,20 @@ pub(super) async fn different_outcome(
         }
         _ => None,
     }
+}
+
+/// Returns whether MySQL accepts the new row of a statement if the table has no old row to replace.
+async fn succeeds_in_empty_table(sql: &str, reference: &mut Client) -> bool {
+    let statements = [
+        "CREATE TEMPORARY TABLE empty_copy LIKE t",
+        &sql.replacen("INTO t ", "INTO empty_copy ", 1),
+    ];
+    let mut succeeds = true;
+    for statement in statements {
+        succeeds &= succeeded(&reference.run(statement).await);
+    }
+    reference.run("DROP TEMPORARY TABLE IF EXISTS empty_copy").await;
+    succeeds
 }
 
 /// Returns an explanation if MySQL's definition has something that no generated statement asks for.

@@ -69,6 +69,9 @@ pub(crate) enum PeerMode {
     Alone,
     /// It runs as with `Alone`, and also lists its row locks in `performance_schema`.
     ListingLocks,
+    /// It runs as with `Alone`, but has a binary log, as by default. Only then does every UPDATE of a row
+    /// recompute all its generated columns.
+    Logging,
     /// It listens on a loopback port, has a binary log with GTIDs, and survives SIGKILL.
     Replicating,
     /// It runs as with `Replicating`, but has `performance_schema` and does not flush its logs at each commit.
@@ -93,7 +96,9 @@ impl Server {
         )?;
         let (dialect, dir) = (dialect_of(program).await?, directory()?);
         let endpoint = match mode {
-            PeerMode::Alone | PeerMode::ListingLocks => ServerEndpoint::Socket(socket_in(&dir)),
+            PeerMode::Alone | PeerMode::ListingLocks | PeerMode::Logging => {
+                ServerEndpoint::Socket(socket_in(&dir))
+            }
             PeerMode::Replicating | PeerMode::MigrationSource => ServerEndpoint::Port(free_address()?),
         };
         let options = peer_options(&endpoint, dialect);
@@ -101,6 +106,10 @@ impl Server {
         if matches!(mode, PeerMode::ListingLocks) {
             // The last value of an option applies. Partitioned tables need a file for each table.
             options.extend(["--performance-schema=ON", "--innodb-file-per-table=ON"]);
+        }
+        if matches!(mode, PeerMode::Logging) {
+            options.retain(|option| *option != "--skip-log-bin");
+            options.extend(["--log-bin=binlog", "--sync-binlog=0"]);
         }
         if matches!(mode, PeerMode::MigrationSource) {
             options.extend([
