@@ -391,6 +391,35 @@ async fn an_undo_leaves_no_orphan() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier: needs more rows than an undo validates under its lock"]
+async fn long_tier_an_undo_validates_a_large_child_before_its_lock() {
+    let node = Node::open().await;
+    let a = &mut node.session();
+    let script = "CREATE TABLE p (c VARCHAR(9) PRIMARY KEY); INSERT INTO p VALUES ('abc');
+         CREATE TABLE t (id INT PRIMARY KEY, c VARCHAR(9), FOREIGN KEY (c) REFERENCES p (c));
+         SET foreign_key_checks = 0, cte_max_recursion_depth = 200000;
+         INSERT INTO t WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 120000)
+             SELECT i, 'abc' FROM n;
+         ALTER TABLE p MODIFY c VARCHAR(9) COLLATE utf8mb4_0900_ai_ci";
+    let parent = change(a, script).await;
+    run(
+        a,
+        "INSERT INTO t VALUES (200000, 'ABC'); SET foreign_key_checks = 1",
+    )
+    .await;
+    let refused = undo_of(a, &parent).await;
+    assert!(refused.contains("'ABC' would have no parent"), "{refused}");
+    ok(a, "DELETE FROM t WHERE id = 200000").await;
+    assert_eq!(undo_of(a, &parent).await, "successful");
+    let warnings = rows(a, "SHOW WARNINGS").await.concat();
+    assert!(
+        warnings.contains("too large to validate under a lock"),
+        "{warnings}"
+    );
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restored_columns_keep_the_constraints_that_the_rows_satisfy() {
     let node = Node::open().await;
     let a = &mut node.session();
