@@ -14,6 +14,7 @@ mod fulltext;
 mod generated_key;
 mod impact;
 mod index;
+mod instant;
 mod interval;
 mod job_host;
 mod partition;

@@ -13,8 +13,10 @@ use serde::Serialize;
 
 use super::definitions::{DefinitionChange, definition_changes};
 use super::impact::ImpactFinder;
+use super::instant::{asks_for_instant, check_instant};
 use super::privileges::check_ddl_privileges;
-use super::run::{asks_for_instant, check_instant, job_settings, job_statement};
+use super::row_order::preceding_sort;
+use super::run::{job_settings, job_statement};
 use crate::temporary_tables::preview::{RemainingChange, preview_own};
 
 /// A reason why the check of a script fails.
@@ -173,7 +175,14 @@ impl Previewer {
             settings,
             statement,
         };
-        self.apply_request(ctx, &request, asks_for_instant(ddl)).await
+        let sorting = match preceding_sort(&request) {
+            Some(sort) => self.apply_request(ctx, &sort, false).await?,
+            None => Vec::new(),
+        };
+        let mut rows = self.apply_request(ctx, &request, asks_for_instant(ddl)).await?;
+        // The first row describes the statement as a whole.
+        rows.extend(sorting.into_iter().take(1));
+        Ok(rows)
     }
 
     /// Applies a job to the simulated schema, and returns its EXPLAIN rows.
@@ -185,7 +194,7 @@ impl Previewer {
     ) -> Result<Vec<PreviewRow>> {
         ctx.table_locks.check_ddl(&request.statement)?;
         if must_be_instant {
-            check_instant(&mut self.simulation, request).await?;
+            check_instant(&mut self.simulation, request, &mut ctx.warnings).await?;
         }
         let before = self.simulation.schema();
         // The preview reads from the store, which may be slow or unavailable, so it must be cancellable.

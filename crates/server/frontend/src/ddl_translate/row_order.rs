@@ -1,12 +1,14 @@
 //! Decides whether ALTER TABLE … ORDER BY sorts the rows. As in InnoDB, it does so only if no key determines
 //! their order.
 
-use ilmenite_alter::AlterAction as Action;
 use ilmenite_alter::schema::begin_alter;
+use ilmenite_alter::{AlterAction as Action, DdlStatement, JobRequest, JobSettings};
+use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{IndexColumn, Name, TableInfo};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{AlterAction, OnlineOptions};
 use ilmenite_session::Warnings;
+use ilmenite_types::FieldFlags;
 
 /// Returns the action that sorts the rows of `table`, if `clauses` have an ORDER BY. `actions` are the
 /// translated other clauses. Adds a warning instead if the ORDER BY has no effect.
@@ -37,8 +39,7 @@ pub(super) fn row_order(
     let Some(before) = table.filter(|table| table.view.is_none() && table.sequence.is_none()) else {
         return Ok(sort);
     };
-    let Ok((subjobs, after)) = begin_alter(&mut before.clone().without_pending_changes(), 0, actions, "UTC")
-    else {
+    let Ok((_, after)) = begin_alter(&mut before.clone().without_pending_changes(), 0, actions, "UTC") else {
         return Ok(sort);
     };
     if before.has_clustered_key() || has_ordering_key(&after) {
@@ -48,17 +49,50 @@ pub(super) fn row_order(
         )));
         return Ok(None);
     }
-    if subjobs.iter().any(|subjob| subjob.fills_numbers) {
-        warnings.warn(&Error::unknown(
-            "The new AUTO_INCREMENT column numbers the rows in their order before ORDER BY; to number the sorted \
-             rows, add the column in a later statement",
-        ));
-    }
     let is_known = |name: &str| before.column(name).is_some_and(|column| column.is_shown());
     match columns.iter().find(|(name, _)| !is_known(name)) {
         Some((name, _)) => Err(Error::unknown_column(name, "order clause")),
         None => Ok(sort),
     }
+}
+
+/// Returns the job that must sort the table before `request` runs, if `request` both sorts and numbers the rows.
+/// MySQL numbers the sorted rows, whereas a job numbers the rows before it copies them.
+pub(super) fn preceding_sort(request: &JobRequest) -> Option<JobRequest> {
+    let DdlStatement::AlterTable { table, actions } = &request.statement else {
+        return None;
+    };
+    let numbers_rows = actions.iter().any(|action| match action {
+        Action::AddColumn { column, .. } => column.field_type.flags.has(FieldFlags::AUTO_INCREMENT),
+        Action::ModifyColumn { column, .. } => column.generated.pending_rules.numbers_nulls,
+        _ => false,
+    });
+    let order = actions.iter().find_map(|action| match action {
+        Action::OrderRows(order) if numbers_rows => Some(order),
+        _ => None,
+    })?;
+    let columns = Vec::from_iter(
+        order
+            .iter()
+            .map(|(name, descending)| identifier(&name.original) + if *descending { " DESC" } else { "" }),
+    );
+    Some(JobRequest {
+        query: format!(
+            "ALTER TABLE {}.{} ORDER BY {}",
+            identifier(&table.schema.original),
+            identifier(&table.table.original),
+            columns.join(", ")
+        ),
+        settings: JobSettings {
+            postpones: false,
+            session_settings: None,
+            ..request.settings.clone()
+        },
+        statement: DdlStatement::AlterTable {
+            table: table.clone(),
+            actions: vec![Action::OrderRows(order.clone())],
+        },
+    })
 }
 
 /// Returns whether the table has a primary key, or a unique key that InnoDB would use as one.

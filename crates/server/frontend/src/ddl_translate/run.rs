@@ -19,9 +19,11 @@ use super::collation_note::note_binary_defaults_of_table;
 use super::create::create_table;
 use super::deferred::{depends_on_definition, settings_for_job, wait_for_earlier_jobs};
 use super::fulltext::apply_settings;
+use super::instant::{asks_for_instant, check_instant};
 use super::privileges::check_ddl_privileges;
 use super::programs::{run_program_ddl, translate_program};
 use super::progress::{beside, follow, report};
+use super::row_order::preceding_sort;
 use super::session_settings::SessionSettings;
 use super::view::create_view;
 use super::{TranslateContext, translate};
@@ -71,7 +73,10 @@ pub(crate) async fn run(
     let mut request = request(ctx, statement)?;
     request.settings.session_settings = session_settings;
     if asks_for_instant(ddl) {
-        check_instant(&mut ctx.engine.ddl.simulate().await?, &request).await?;
+        check_instant(&mut ctx.engine.ddl.simulate().await?, &request, &mut ctx.warnings).await?;
+    }
+    if let Some(sort) = preceding_sort(&request) {
+        Box::pin(run_request(ctx, sort)).await?;
     }
     if can_run_async(&request.statement)
         // A session that holds table locks never runs a job asynchronously. The job relies on those locks to
@@ -128,26 +133,6 @@ pub(super) async fn job_statement(ctx: &mut SessionContext, ddl: &Ddl) -> Result
     }
     apply_settings(ctx, &mut statement).await?;
     Ok(statement)
-}
-
-pub(super) fn asks_for_instant(ddl: &Ddl) -> bool {
-    matches!(ddl, Ddl::AlterTable { online, .. } if online.algorithm.as_deref() == Some("INSTANT"))
-}
-
-/// Refuses ALGORITHM=INSTANT for a change that reads or writes rows. Only a dry run can tell, because
-/// that can depend on the stored row ids. The job reports any other error.
-pub(super) async fn check_instant(
-    simulation: &mut ilmenite_ddl::Simulation,
-    request: &JobRequest,
-) -> Result<()> {
-    match simulation.work_kind(request).await {
-        Ok(work) if work != ilmenite_ddl::ChangeWorkKind::Schema => Err(Error::alter_not_supported_reason(
-            "ALGORITHM=INSTANT",
-            "Every row must be read or rewritten",
-            "ALGORITHM=INPLACE",
-        )),
-        _ => Ok(()),
-    }
 }
 
 /// Builds the table definition for CREATE TABLE … SELECT, including the `selected` columns.
