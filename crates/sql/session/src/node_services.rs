@@ -369,11 +369,7 @@ impl NodeServices {
     fn apply_settings(&self) {
         let task_scope = self.globals.get("ilmenite_task_service_scope");
         self.catalog.set_task_scope(&task_scope);
-        // Index builds get at most half of the server's memory regardless of the setting, but this cap is
-        // never below the minimum that a build needs.
-        let most = memory::limit().map_or(u64::MAX, |limit| (limit / 2).max(LEAST_BUILD_BYTES));
-        let wanted = self.globals.number("ilmenite_ddl_memory_budget");
-        self.node.memory.set_limit(wanted.min(most));
+        self.node.memory.set_limit(build_memory_bytes(&self.globals));
         let target_ms = self.globals.fraction("ilmenite_ddl_target_p99_ms");
         self.ddl.set_throttle_limits(ThrottleLimits {
             target_p99: (target_ms > 0.0).then(|| Duration::from_secs_f64(target_ms / 1000.0)),
@@ -641,9 +637,10 @@ async fn start_node(
 ) -> Result<(Node, Arc<Importer>, ImportServices)> {
     let catalog = Catalog::open(config.catalog.clone()).await?;
     catalog.set_starting(catalog.role() == NodeRole::Worker);
-    // Load the global variables first, because an import job can resume as soon as the node has started.
+    // Load the global variables first, because a job can resume as soon as the node has started.
     let stored = stored_variables(&catalog).await?;
     globals.load_stored(stored.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+    config.memory.set_limit(build_memory_bytes(globals));
     let shared = ImportServices::new(catalog.clone(), globals.clone());
     let services = Box::new(shared.clone());
     let importer = Arc::new(Importer::new(catalog.clone(), globals.clone(), services));
@@ -651,9 +648,37 @@ async fn start_node(
     Ok((Node::start(config, catalog).await?, importer, shared))
 }
 
+/// Returns the memory budget of index builds. They get at most half of the server's memory regardless of the
+/// setting, but this cap is never below the minimum that a build needs.
+fn build_memory_bytes(globals: &Globals) -> u64 {
+    let most = memory::limit().map_or(u64::MAX, |limit| (limit / 2).max(LEAST_BUILD_BYTES));
+    globals.number("ilmenite_ddl_memory_budget").min(most)
+}
+
 /// Returns the names and values of the variables that SET GLOBAL has stored.
 async fn stored_variables(catalog: &Catalog) -> Result<Vec<(String, String)>> {
     let stored = catalog.settings(Settings::Variables).await?.into_iter();
     let stored = stored.map(|(name, value)| (name, String::from_utf8_lossy(&value).into_owned()));
     Ok(stored.collect())
+}
+
+#[cfg(test)]
+#[tokio::test]
+async fn stored_memory_budget_applies_before_a_subtask_can_start() {
+    let dir = ilmenite_testkit::data_directory();
+    let store: StoreRef =
+        Arc::new(ilmenite_embedded::EmbeddedStore::open(dir.path(), Default::default()).unwrap());
+    let catalog = Catalog::open(CatalogConfig::new(store.clone())).await.unwrap();
+    let setting = ("ilmenite_ddl_memory_budget".into(), Some("67108864".into()));
+    catalog
+        .put_settings(Settings::Variables, vec![setting])
+        .await
+        .unwrap();
+    let config = NodeConfig::new(
+        CatalogConfig::new(store),
+        dir.path().join("sort"),
+        MemoryBudget::new(1 << 40),
+    );
+    let (node, ..) = start_node(config, &Arc::new(Globals::new(&[]))).await.unwrap();
+    assert_eq!(node.memory.status().limit_bytes, 64 << 20);
 }
