@@ -46,7 +46,7 @@ SLICES = [
     ),
     Slice("sql", "frontend/"),
     Slice("blocking", modules("change_kinds::no_statement_queues.*one_node")),
-    Slice("cluster-blocking", modules("change_kinds::no_statement_queues")),
+    Slice("cluster-blocking", modules("change_kinds::long_tier_no_statement_queues")),
     Slice("progress", modules("job_progress")),
     Slice("jobs", modules("change_kinds", "empty_table_index", "interrupt", "jobs", "kill", "online", "partitioning")),
     Slice("cluster-jobs", modules("cluster::(?!isolation|large_|pushdown)", "outages")),

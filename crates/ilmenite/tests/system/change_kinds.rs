@@ -104,7 +104,8 @@ async fn no_statement_queues_behind_an_idle_transaction_on_one_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_statement_queues_behind_an_idle_transaction_on_three_nodes() {
+#[ignore = "long tier: the gate runs the same changes on one node"]
+async fn long_tier_no_statement_queues_behind_an_idle_transaction_on_three_nodes() {
     kinds_behind_idle_transactions(&Cluster::start(3, &[], &[]).await.nodes, by_tier(3, 1)).await;
 }
 

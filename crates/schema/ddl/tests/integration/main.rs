@@ -9,7 +9,6 @@ mod history;
 mod jobs;
 mod known_bugs;
 mod merging;
-mod online;
 mod rewrite;
 mod throttling;
 mod undo;

@@ -1,11 +1,12 @@
-//! The model checker, and the tests of DDL jobs that change process-wide state: failpoints, and the CPU share of
-//! background work.
+//! The model checker, index builds under heavy write loads, and the tests of DDL jobs that change
+//! process-wide state: failpoints, and the CPU share of background work.
 
 #[path = "../integration/common.rs"]
 mod common;
 mod job_steps;
 mod matrix;
 mod model_check;
+mod online;
 mod throttling;
 
 /// Serializes the tests. Every test that runs a node holds this lock.

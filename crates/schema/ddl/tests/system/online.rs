@@ -16,6 +16,7 @@ use ilmenite_types::Datum;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use crate::TURN;
 use crate::common::*;
 
 /// The last committed state of each row that one writer changed, by handle. `None` means that the row was
@@ -150,6 +151,7 @@ async fn build_under_fire(seed: u64, cloud: bool, actions: Vec<AlterAction>, val
 /// Guards against races between DML and the build on a key of a non-unique index.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn non_unique_indexes_are_always_built() {
+    let _turn = TURN.lock().await;
     for seed in 0..by_tier(1, 3) {
         let actions = vec![add(key("k", &["a"])), add(key("kp", &["b(1)", "a"]))];
         assert!(
@@ -163,6 +165,7 @@ async fn non_unique_indexes_are_always_built() {
 /// never be applied to another index.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn unique_indexes_without_true_duplicates_are_built() {
+    let _turn = TURN.lock().await;
     for seed in 10..by_tier(12, 13) {
         // The handle is part of each unique key, so the writers can never create a duplicate.
         let actions = vec![
@@ -182,6 +185,7 @@ async fn unique_indexes_without_true_duplicates_are_built() {
 /// partial indexes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn indexes_on_expressions_are_built() {
+    let _turn = TURN.lock().await;
     for seed in 40..by_tier(41, 43) {
         let actions = vec![
             add(key("k", &["=a * 2 + id", "b"])),
@@ -202,6 +206,7 @@ async fn indexes_on_expressions_are_built() {
 /// but the same value in two rows is.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn multi_valued_indexes_are_consistent_or_fail_with_1062() {
+    let _turn = TURN.lock().await;
     let array = "=cast(if(a is null, null, json_array(a * 2, a * 2 + 1, a * 2)) as unsigned array)";
     for seed in 50..by_tier(51, 52) {
         let actions = vec![add(key("k", &["b", array])), add(unique("u", &[array, "id"]))];
@@ -224,6 +229,7 @@ async fn multi_valued_indexes_are_consistent_or_fail_with_1062() {
 /// Guards against a tombstone hiding an existing entry from a uniqueness check during the build.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn unique_index_under_colliding_writes_is_consistent_or_fails_with_1062() {
+    let _turn = TURN.lock().await;
     let mut built = 0;
     for seed in 20..32 {
         // The fast tier stops after the first successful build.
@@ -240,6 +246,7 @@ async fn unique_index_under_colliding_writes_is_consistent_or_fails_with_1062() 
 /// A build must finish even if one row is updated continuously throughout the build.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn build_finishes_despite_a_hot_row() {
+    let _turn = TURN.lock().await;
     let dir = data_directory();
     let node = Arc::new(Node::open(dir.path()).await);
     node.create(plain("t")).await;
