@@ -68,6 +68,16 @@ impl Compression {
         self.sequence = 0;
     }
 
+    /// Frees the buffers that hold no data.
+    pub(crate) fn free_buffers(&mut self) {
+        if self.packed.is_empty() {
+            self.packed = BytesMut::new();
+        }
+        if self.sent == self.scratch.len() {
+            (self.scratch, self.sent) = (Vec::new(), 0);
+        }
+    }
+
     /// Returns the sequence number of the next frame.
     pub(crate) fn sequence(&self) -> u8 {
         self.sequence

@@ -18,6 +18,12 @@ use crate::stream::{Stream, take_read};
 pub(crate) const PAYLOAD_MAX: usize = (1 << 24) - 1;
 /// The size at which the write buffer is flushed.
 const WRITE_BUFFER_BYTES: usize = 64 << 10;
+/// The minimum free space of the read buffer when a packet begins.
+const READ_BYTES: usize = 4 << 10;
+/// A connection that waits this long for a command frees its buffers, unless they are within
+/// `IDLE_BUFFER_BYTES`.
+const IDLE_TIME: Duration = Duration::from_millis(100);
+const IDLE_BUFFER_BYTES: usize = 8 << 10;
 /// The number of leading bytes retained from a payload that is discarded for lack of memory: enough for the
 /// command code and the statement ID.
 const BEGIN_BYTES: usize = 16;
@@ -50,6 +56,9 @@ impl From<io::Error> for ReadError {
 pub(crate) struct PacketIo {
     stream: Stream,
     read: BytesMut,
+    /// Whether the read buffer has outgrown `IDLE_BUFFER_BYTES`. Its capacity omits the bytes that were
+    /// consumed.
+    has_read_much: bool,
     write: Vec<u8>,
     /// The number of bytes at the start of the write buffer that have already been passed to the stream or
     /// the compressor.
@@ -79,6 +88,7 @@ impl PacketIo {
         PacketIo {
             stream,
             read: BytesMut::new(),
+            has_read_much: false,
             write: Vec::new(),
             written: 0,
             sequence: 0,
@@ -241,14 +251,16 @@ impl PacketIo {
     /// Reads until at least `n` bytes are buffered. `at_start` means that no part of the payload has been
     /// consumed yet.
     async fn fill(&mut self, n: usize, at_start: bool) -> Result<(), ReadError> {
-        self.read.reserve(
-            n.saturating_sub(self.read.len())
-                .max(if self.read.is_empty() { 4096 } else { 0 }),
-        );
+        self.read
+            .reserve(n.saturating_sub(self.read.len()).max(if self.read.is_empty() {
+                READ_BYTES
+            } else {
+                0
+            }));
         while self.read.len() < n {
             // The wait for the next command is limited by `wait_timeout`, which the caller enforces.
             let more = if at_start && self.read.is_empty() {
-                self.read_more().await?
+                self.wait_for_command().await?
             } else {
                 in_time(self.read_timeout, self.read_more()).await?
             };
@@ -262,6 +274,22 @@ impl PacketIo {
         Ok(())
     }
 
+    /// Reads like `read_more` while no input is buffered, and frees large buffers if the client stays idle.
+    async fn wait_for_command(&mut self) -> io::Result<bool> {
+        if self.write.is_empty() && (self.has_read_much || self.write.capacity() > IDLE_BUFFER_BYTES) {
+            // The timer is boxed, because it would otherwise enlarge every connection's future.
+            if let Ok(more) = Box::pin(tokio::time::timeout(IDLE_TIME, self.read_more())).await {
+                return more;
+            }
+            (self.read, self.has_read_much) = (BytesMut::with_capacity(READ_BYTES), false);
+            self.write = Vec::new();
+            if let Some(compression) = &mut self.compression {
+                compression.free_buffers();
+            }
+        }
+        self.read_more().await
+    }
+
     /// Reads more bytes into the buffer. Returns `false` at the end of the stream.
     async fn read_more(&mut self) -> io::Result<bool> {
         let before = self.read.len();
@@ -273,6 +301,7 @@ impl PacketIo {
                 more
             }
         };
+        self.has_read_much |= self.read.capacity() > IDLE_BUFFER_BYTES;
         self.traffic.received += (self.read.len() - before) as u64;
         Ok(more)
     }
@@ -509,6 +538,26 @@ mod tests {
             Reader::new(Bytes::from_static(&[5, 1, 2])).lenenc_bytes(),
             Err(MalformedPacket)
         );
+    }
+
+    #[tokio::test]
+    async fn idle_connection_frees_its_buffers() {
+        let (mut client, mut server) = pair().await;
+        async fn send(from: &mut PacketIo, to: &mut PacketIo, bytes: usize) {
+            from.put(|out| out.resize(out.len() + bytes, 7));
+            let (sent, read) = tokio::join!(from.flush(), to.read_packet());
+            assert!(sent.is_ok() && read.unwrap().len() == bytes);
+        }
+        send(&mut client, &mut server, 50_000).await;
+        send(&mut server, &mut client, 200_000).await;
+        assert!(
+            tokio::time::timeout(IDLE_TIME * 2, server.read_packet())
+                .await
+                .is_err()
+        );
+        assert!(!server.read.try_reclaim(2 * IDLE_BUFFER_BYTES));
+        assert_eq!(server.write.capacity(), 0);
+        send(&mut client, &mut server, 10).await;
     }
 
     async fn pair() -> (PacketIo, PacketIo) {
