@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use ilmenite_base::{background, rng};
+use ilmenite_base::{background, disk, rng};
 use ilmenite_boxed_async::boxed_async;
 
 use crate::attempt::Attempt;
@@ -145,8 +145,27 @@ fn let_others_run() {
 
 fn sync_name(file: &Path, sync: bool) -> io::Result<()> {
     match file.parent() {
-        Some(parent) if sync => File::open(parent)?.sync_all(),
+        Some(parent) if sync => disk::sync_directory(parent),
         _ => Ok(()),
+    }
+}
+
+/// Makes the path to the directory of `file` durable. A directory that contains an object needs nothing,
+/// because that object's writer did so before publishing it.
+fn sync_path_to(file: &Path) -> io::Result<()> {
+    let Some(directory) = file.parent() else {
+        return Ok(());
+    };
+    let is_object = |entry: fs::DirEntry| {
+        entry.file_type().is_ok_and(|kind| kind.is_file())
+            && !entry
+                .file_name()
+                .as_encoded_bytes()
+                .ends_with(UNFINISHED.as_bytes())
+    };
+    match fs::read_dir(directory)?.flatten().any(is_object) {
+        true => Ok(()),
+        false => disk::sync_ancestors(directory),
     }
 }
 
@@ -244,6 +263,7 @@ impl LocalBackend {
                 }
                 if sync {
                     file.sync_all()?;
+                    sync_path_to(&target)?;
                 }
                 abandoned.check()?;
                 if !replaces {
