@@ -37,8 +37,9 @@ impl Readiness {
             return is_ready;
         }
         let (started, catalog) = (Instant::now(), &self.engine.catalog);
-        let read = tokio::time::timeout(PROBE_TIMEOUT, catalog.settings_mark()).await;
-        let is_ready = matches!(read, Ok(Ok(_))) && catalog.is_live();
+        let read = tokio::time::timeout(PROBE_TIMEOUT, catalog.settings_mark());
+        let is_ready =
+            catalog.store().is_disk_working() && matches!(read.await, Ok(Ok(_))) && catalog.is_live();
         *latest = Some((started, is_ready));
         is_ready
     }

@@ -72,15 +72,16 @@ impl Core {
     }
 
     /// Applies the batch through `apply`, and appends its record to the replication log if the log is
-    /// enabled.
+    /// enabled. `is_synced` specifies whether applying the batch syncs the journal.
     pub(crate) fn commit_batch(
         &self,
         record: Option<LogRecordBuilder>,
         batch: fjall::OwnedWriteBatch,
+        is_synced: bool,
         apply: impl FnOnce(fjall::OwnedWriteBatch) -> Result<()>,
     ) -> Result<()> {
         match self.log.as_ref().zip(record) {
-            Some((log, record)) => log.commit(&self.keyspaces, record, batch, apply),
+            Some((log, record)) => log.commit(&self.keyspaces, record, batch, is_synced, apply),
             None => apply(batch),
         }
     }

@@ -36,7 +36,7 @@ pub(crate) fn map_error(path: &Path, error: fjall::Error) -> Error {
 }
 
 /// Returns the error for a write that is rejected because an earlier write failed. See `write_failure`.
-fn closed_for_writes(path: &Path) -> Error {
+pub(crate) fn closed_for_writes(path: &Path) -> Error {
     Error::Unavailable(format!(
         "{}: the store is read-only because an earlier write failed; it is reopened automatically when the \
          disk accepts writes again",

@@ -340,6 +340,8 @@ struct EntryEncoder {
     suffix: [u8; format::SUFFIX_LEN],
     /// The kind byte to put before each value, or `None` if the values already have one.
     kind: Option<u8>,
+    /// The keys of the first and of the latest entry.
+    first_entry: Vec<u8>,
     entry: Vec<u8>,
     raw: Vec<u8>,
 }
@@ -349,6 +351,7 @@ impl EntryEncoder {
         EntryEncoder {
             suffix: format::suffix(ts),
             kind: (!encoded).then_some(format::KIND_PUT),
+            first_entry: Vec::new(),
             entry: Vec::new(),
             raw: Vec::new(),
         }
@@ -370,6 +373,9 @@ impl EntryEncoder {
             keyspace.encode_key(key, &mut self.entry);
             self.entry.extend_from_slice(&self.suffix);
             if let Some(record) = &mut record {
+                if self.first_entry.is_empty() {
+                    self.first_entry.clone_from(&self.entry);
+                }
                 self.raw.clear();
                 self.raw.extend(self.kind);
                 self.raw.extend_from_slice(value);
@@ -435,7 +441,7 @@ fn write_batch(
     mode: PersistMode,
 ) -> Result<()> {
     let keyspaces = &core.keyspaces;
-    let logged = core.log.as_ref().map(|log| log.ingest());
+    let mut logged = core.log.as_ref().map(|log| LoggedIngest::begin(log, keyspaces));
     let mut entries = Vec::with_capacity(size.entries as usize);
     for batch in batches {
         encoder.write(keyspace, batch, logged.as_ref(), |entry, kind, value| {
@@ -450,7 +456,10 @@ fn write_batch(
         for (entry, raw) in entries {
             current.insert(&mut batch, entry, raw);
         }
-        batch.commit()
+        match &mut logged {
+            Some(logged) => logged.publish(batch),
+            None => keyspaces.commit(batch),
+        }
     })
 }
 
@@ -467,7 +476,7 @@ fn write_ssts(
     let writer = keyspaces.compactions.sst_writer(&keyspace.inner);
     let writer = writer.ok_or_else(range_deleted)?;
     let (mut ssts, mut sync) = (SstWriter::new(&keyspace.inner), IncrementalSstSync::new());
-    let logged = core.log.as_ref().map(|log| log.ingest());
+    let mut logged = core.log.as_ref().map(|log| LoggedIngest::begin(log, keyspaces));
     for message in messages {
         background::restart_time_slice();
         match message {
@@ -481,8 +490,17 @@ fn write_ssts(
                 pool.lock().push(batch);
             }
             Message::Finish(_, done) => {
-                let ssts = ssts.finish(&keyspaces.db).map_err(map_err)?;
-                let outcome = finish(core, keyspace, |_| ssts.attach());
+                if let Some(logged) = &mut logged {
+                    logged.prepare_attachment(&keyspace.name, &encoder.first_entry, &encoder.entry)?;
+                }
+                let failed = |error| keyspaces.map_manifest_error(&keyspace.inner, error);
+                let ssts = ssts.finish(&keyspaces.db).map_err(failed)?;
+                let outcome = finish(core, keyspace, |_| {
+                    ssts.attach().map_err(failed)?;
+                    logged
+                        .as_mut()
+                        .map_or(Ok(()), |logged| logged.publish(keyspaces.db.batch()))
+                });
                 if outcome.is_ok() {
                     writer.finish();
                 }
@@ -499,7 +517,7 @@ fn write_ssts(
 fn finish(
     core: &Core,
     keyspace: &Arc<VersionedKeyspace>,
-    attach: impl FnOnce(&VersionedKeyspace) -> fjall::Result<()>,
+    attach: impl FnOnce(&VersionedKeyspace) -> Result<()>,
 ) -> Result<()> {
     fail::fail_point!("embedded::ingest::before", |kind| Err(Error::injected(
         kind,
@@ -509,8 +527,10 @@ fn finish(
     let pin = keyspaces.pin();
     let current = keyspaces.current(keyspace, &pin).ok_or_else(range_deleted)?;
     keyspaces.check_writable(&current.inner, &current.prefix)?;
-    attach(&current).map_err(|e| keyspaces.map_error(e))?;
+    let attached = attach(&current);
+    // The entries may be visible despite an error.
     current.clear_caches();
+    attached?;
     fail::fail_point!("embedded::ingest::after", |kind| Err(Error::injected(
         kind,
         Error::Io("injected after the ingest was finished".into())

@@ -20,13 +20,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fjall::config::{BlockSizePolicy, FilterPolicy};
-use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode, Snapshot};
+use fjall::{Database, Keyspace, KeyspaceCreateOptions, OwnedWriteBatch, PersistMode, Snapshot};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use ilmenite_store::{Error, KeyRange, Result, Timestamp, prefix_end};
 
 use crate::compaction::CompactionScheduler;
 use crate::dead_spans::{DeadSpans, SharedSpanState};
+use crate::disk_health::DiskHealth;
+use crate::engine_log;
 use crate::error::map_error;
 use crate::garbage_counter::GarbageCounter;
 use crate::meta;
@@ -35,8 +37,9 @@ use crate::options::{EmbeddedOptions, PartitionFn, ReadThresholds};
 use crate::range_cache::{RangeCache, RangeCaches};
 use crate::shutdown::Shutdown;
 use crate::staged::{PieceRegistry, View};
+use ilmenite_fjall_internals::layout::sync_new_keyspaces;
 use ilmenite_fjall_internals::sst::SstVersionTracker;
-use ilmenite_fjall_internals::{hidden_api, keyspace_list, merges, sst_files, sst_writer};
+use ilmenite_fjall_internals::{hidden_api, keyspace_list, map_io, merges, sst_files, sst_writer};
 pub(crate) use layout::prefix_of;
 use layout::{damaged, keyspace_name, open_partitions, open_two_phase, registered_key};
 use versioned::Slot;
@@ -93,6 +96,7 @@ pub(crate) struct TwoPhaseKeyspaces {
 pub(crate) struct Keyspaces {
     pub db: Database,
     pub path: Arc<Path>,
+    pub health: Arc<DiskHealth>,
     partition: PartitionFn,
     pub memtable_bytes: u64,
     dedicated_keyspaces: usize,
@@ -172,7 +176,7 @@ impl Keyspaces {
     /// use half as much again.
     pub(crate) fn open(
         db: Database,
-        path: Arc<Path>,
+        health: Arc<DiskHealth>,
         options: &EmbeddedOptions,
         compactions: Arc<CompactionScheduler>,
         range_cache_bytes: usize,
@@ -180,6 +184,7 @@ impl Keyspaces {
         let (thresholds, memtable_bytes) = (options.read_thresholds, options.memtable_bytes);
         let range_cache = RangeCaches::new(range_cache_bytes, thresholds.cache_range_rows);
         let span_state = SharedSpanState::new(range_cache_bytes / 2);
+        let path = health.path.clone();
         let map_err = |e| map_error(&path, e);
         let existed = db.keyspace_exists(META_NAME);
         let meta = db
@@ -194,7 +199,7 @@ impl Keyspaces {
             .map_err(map_err)?;
         let mut dedicated = open_partitions(&db, &path, &meta, memtable_bytes)?;
         let shared = dedicated.remove(&b""[..]);
-        let two_phase = open_two_phase(&db, &meta, options.two_phase).map_err(map_err)?;
+        let two_phase = open_two_phase(&db, &path, &meta, options.two_phase).map_err(map_err)?;
         let default = (Bytes::new(), default, None);
         let default = new_handle(
             default,
@@ -206,6 +211,7 @@ impl Keyspaces {
         let keyspaces = Keyspaces {
             db,
             path: path.clone(),
+            health,
             partition: options.partition,
             memtable_bytes,
             thresholds,
@@ -254,7 +260,44 @@ impl Keyspaces {
     }
 
     pub(crate) fn map_error(&self, error: fjall::Error) -> Error {
+        if matches!(error, fjall::Error::Poisoned) {
+            self.health.fail(&error);
+        }
         map_error(&self.path, error)
+    }
+
+    /// Converts the error of a flush or of attaching SSTs, either of which changes the keyspace's manifest.
+    pub(crate) fn map_manifest_error(&self, keyspace: &Keyspace, error: fjall::Error) -> Error {
+        let error = self.map_error(error);
+        self.health.examine_manifest(keyspace, &error);
+        error
+    }
+
+    /// Writes a batch. Returns `Undetermined` if the batch may have been written despite an error.
+    pub(crate) fn commit(&self, batch: OwnedWriteBatch) -> Result<()> {
+        let written = match batch.commit() {
+            // fjall rejects the batch before writing any of it, so the commit has definitely failed.
+            Err(error @ fjall::Error::Poisoned) => return Err(self.map_error(error)),
+            Err(error) => Err(self.map_error(error)).inspect_err(|error| self.health.fail(error)),
+            // A failed sync on another thread may have lost an earlier part of the journal.
+            Ok(()) => self.health.check(),
+        };
+        written.map_err(|error| Error::Undetermined(error.to_string()))
+    }
+
+    /// Creates or drops a fjall keyspace through `change`, and deletes the old copies of fjall's keyspace
+    /// list.
+    fn change_list<T>(&self, change: impl FnOnce() -> fjall::Result<T>) -> Result<T> {
+        self.health.check()?;
+        let before = keyspace_list::version(&self.path).map_err(|e| map_io(&self.path, &e))?;
+        let (outcome, has_logged) = engine_log::watch(change);
+        if outcome.is_ok() && !has_logged {
+            keyspace_list::sweep(&self.path);
+        } else if keyspace_list::version(&self.path).ok() != Some(before + u64::from(outcome.is_ok())) {
+            self.health
+                .fail(&"the storage engine's keyspace list could not be synced");
+        }
+        outcome.map_err(|e| self.map_error(e))
     }
 
     /// Returns a snapshot of the currently committed data.
@@ -356,10 +399,9 @@ impl Keyspaces {
 
     /// Creates a fjall keyspace for versions. The next startup drops it, unless the caller registers it.
     fn create(&self, name: &str) -> Result<Keyspace> {
-        let created = self.db.keyspace(name, || row_options(self.memtable_bytes));
-        let keyspace = created.map_err(|e| self.map_error(e))?;
+        let keyspace = self.change_list(|| self.db.keyspace(name, || row_options(self.memtable_bytes)))?;
+        sync_new_keyspaces(&self.path).map_err(|e| map_io(&self.path, &e))?;
         self.compactions.register(&keyspace);
-        keyspace_list::sweep(&self.path);
         METRICS.keyspaces_created.inc();
         Ok(keyspace)
     }
@@ -384,9 +426,10 @@ impl Keyspaces {
         })
     }
 
-    /// Returns an error if the keyspace rejects writes because it cannot be compacted (see `compaction`).
-    /// `prefix` is the partition to write, and is empty for any other data.
+    /// Returns an error if the disk has failed, or if the keyspace rejects writes because it cannot be
+    /// compacted (see `compaction`). `prefix` is the partition to write, and is empty for any other data.
     pub(crate) fn check_writable(&self, keyspace: &Keyspace, prefix: &[u8]) -> Result<()> {
+        self.health.check()?;
         match self.compactions.stall(keyspace) {
             None => Ok(()),
             Some(Error::Damaged { detail, .. }) => {
@@ -409,16 +452,18 @@ impl Keyspaces {
         let Some(keyspace) = self.map.read().all.get(prefix).cloned() else {
             return Ok(());
         };
+        self.health.check()?;
         if keyspace.is_shared() {
             return self.drop_slot(&keyspace);
         }
         self.meta
             .remove(registered_key(&keyspace.name))
             .and_then(|()| self.db.persist(PersistMode::SyncData))
-            .and_then(|()| self.db.delete_keyspace(keyspace.inner.clone()))
             .map_err(|e| self.map_error(e))?;
+        // The next startup drops the unregistered keyspace, so nothing more may be written to it.
+        self.change_list(|| self.db.delete_keyspace(keyspace.inner.clone()))
+            .inspect_err(|error| self.health.fail(error))?;
         self.map.write().remove(prefix);
-        keyspace_list::sweep(&self.path);
         drop(structure);
         METRICS.keyspaces_dropped.inc();
         self.any_dropped.store(true, Ordering::Relaxed);
@@ -490,6 +535,7 @@ impl Keyspaces {
                 self.db
                     .persist(PersistMode::Buffer)
                     .map_err(|e| self.map_error(e))?;
+                self.health.check()?;
                 if hidden_api::pending_flushes(&self.db) < MAX_FLUSHES {
                     break;
                 }

@@ -60,14 +60,15 @@
 //! the other functions that a TiKV-compatible server needs.
 //!
 //! **Replication.** `log` records all changes in one ordered log, and applies such a log to replica
-//! directories.
+//! directories. `replacement` swaps a replica for a newly loaded one.
 //!
 //! **Change feed.** `change_feed` reports commits in timestamp order, from a queue that the committer fills
 //! or from the stored versions.
 //!
 //! **Full or failing disks.** `disk_space` decides which writes may use the reserved disk space.
-//! `write_failure` handles the state after a failed write. `compaction` runs compactions so that a failure
-//! affects only one keyspace, and `damage` names the files and tables that are corrupt.
+//! `disk_health` notices a failed or hanging write, and `write_failure` signals when to reopen. `compaction`
+//! runs compactions so that a failure affects only one keyspace, and `damage` names the files and tables that
+//! are corrupt.
 //!
 //! **Other modules.** `error` converts fjall's errors, `engine_log` forwards its log messages, and `metrics`
 //! defines the Prometheus metrics.
@@ -84,6 +85,7 @@ mod dead_spans;
 mod delete_range;
 mod delta;
 mod directory_format;
+mod disk_health;
 mod disk_space;
 mod engine_log;
 mod entries;
@@ -109,6 +111,7 @@ mod range_cache;
 mod read;
 mod read_watch;
 mod regions;
+mod replacement;
 mod scan;
 mod segment;
 mod server;
@@ -120,11 +123,14 @@ mod transactions;
 mod watermark;
 mod write_failure;
 
-pub use self::log::{BaseBackupReader, LogPosition, LogRecords, Replica, StoreLog, log_directory};
+pub use self::log::{
+    BaseBackupReader, LogPosition, LogRecords, Replica, ReplicaCondition, ShippedLog, StoreLog, log_directory,
+};
 pub use change_feed::history::{StoredVersion, VersionScan};
 pub use change_feed::subscribers::{CommittedKeys, QueuedCommits};
 pub use change_feed::watch::CommitWatch;
 pub use damage::PartitionNamer;
+pub use disk_health::MIN_DISK_STALL;
 pub use options::{EmbeddedOptions, LogOptions, PartitionFn, ReadThresholds};
 pub use server::ServiceSafePoint;
 pub use store::EmbeddedStore;

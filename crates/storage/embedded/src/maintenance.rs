@@ -8,7 +8,7 @@ use crate::core::Core;
 use crate::damage;
 use crate::dead_spans::discovery;
 use crate::disk_space::{self, WritePurpose};
-use crate::log::LogRecordBuilder;
+use crate::log::{self, LogRecordBuilder};
 use crate::staged;
 use crate::twophase;
 use ilmenite_store::{Result, Timestamp};
@@ -34,7 +34,7 @@ pub(crate) fn run(core: &Core) {
             keyspace.cache.tick();
         }
         let room = || core.check_space(WritePurpose::System);
-        core.failure.look(&core.keyspaces.db, &core.path, room);
+        core.failure.look(&core.keyspaces, room);
         if core.check_space(WritePurpose::Data).is_err()
             && let Err(e) = free_dropped(core)
         {
@@ -43,7 +43,7 @@ pub(crate) fn run(core: &Core) {
         damage::search::run(&core.keyspaces, &core.shutdown);
         let retention = core.gc.retention().unwrap_or(Duration::MAX);
         let due = last_gc.elapsed() >= core.options.gc_interval.min(retention);
-        if due && core.check_space(WritePurpose::Upkeep).is_ok() {
+        if due && core.keyspaces.health.check().is_ok() && core.check_space(WritePurpose::Upkeep).is_ok() {
             match collect_garbage(core, false) {
                 Ok(0) => {}
                 Ok(removed) => tracing::debug!(removed, "garbage collection removed old versions"),
@@ -92,6 +92,7 @@ pub(crate) fn collect_garbage(core: &Core, any: bool) -> Result<u64> {
     twophase::forget(core, safe_point.min(oldest))?;
     if let Some(log) = &core.log {
         log.append(LogRecordBuilder::safe_point(safe_point, safe_point.min(oldest)));
+        log::checksum::append_next(core, log)?;
     }
     Ok(removed)
 }

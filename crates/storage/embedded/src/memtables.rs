@@ -315,7 +315,7 @@ mod tests {
         };
         Keyspaces::open(
             fjall_control::open_with_workers(store, threads),
-            store.into(),
+            crate::disk_health::DiskHealth::new(store.into()),
             &options,
             CompactionScheduler::new(),
             1 << 20,

@@ -37,8 +37,11 @@ pub(crate) const SEQUENCE_MARK: &[u8] = b"feed/sequence/";
 /// The `LogPosition` in the replication log at which the last batch ends. The row is absent if the store has
 /// no log.
 pub(crate) const LOG_POSITION: &[u8] = b"log/position";
-/// An empty marker row, present if the directory is a replica of another store.
+/// The `ReplicaCondition`. The row is present if the directory is a replica of another store.
 pub(crate) const REPLICA: &[u8] = b"log/replica";
 /// The prefix of the rows that record range deletions in progress, in a store with a replication log. Each
 /// value is the deletion's log record. See `delete_range`.
 pub(crate) const DELETING: &[u8] = b"log/deleting/";
+/// The prefix of the rows that record ingests whose SSTs are being attached, in a store with a replication
+/// log. See `log::ingest`.
+pub(crate) const ATTACHING: &[u8] = b"log/attaching/";

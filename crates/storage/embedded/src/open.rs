@@ -13,6 +13,7 @@ use crate::compaction::{CompactionScheduler, filter};
 use crate::core::Core;
 use crate::delete_range;
 use crate::directory_format;
+use crate::disk_health::DiskHealth;
 use crate::disk_space::{self, WritePurpose};
 use crate::engine_log;
 use crate::error::map_error;
@@ -34,7 +35,7 @@ use crate::watermark::{self, BatchCounters, LockedDirectory};
 use crate::write_failure::WriteFailureMonitor;
 use ilmenite_fjall_internals::journal::BatchMark;
 use ilmenite_fjall_internals::preallocate::Preallocation;
-use ilmenite_fjall_internals::{hidden_api, keyspace_list, merges, startup_backlog};
+use ilmenite_fjall_internals::{hidden_api, keyspace_list, layout, map_io, merges, startup_backlog};
 use ilmenite_locks::LockTable;
 use ilmenite_store::{Result, Timestamp};
 
@@ -62,17 +63,19 @@ pub(crate) fn open_replica(path: PathBuf, options: EmbeddedOptions) -> Result<Ar
 
 fn load(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Core> {
     let path: Arc<Path> = path.into();
-    engine_log::install();
+    let health = DiskHealth::new(path.clone());
+    engine_log::install(&health);
     let opened = watermark::before_open(&path)?;
     upgrade(&path, &opened)?;
-    let keyspaces = open_engine(&path, &options)?;
+    let keyspaces = open_engine(&health, &options)?;
     let is_outdated = directory_format::is_outdated(&path, &keyspaces.meta)?;
     let batches = check_batches(&path, &keyspaces, &opened)?;
     if is_outdated {
         write_format(&path, &keyspaces.db, &keyspaces.meta)?;
     }
     let reserve_bytes = options.reserve_disk_bytes;
-    let compactions = CompactionThreads::start(&keyspaces.compactions, &keyspaces.db, &path, reserve_bytes)?;
+    let compactions =
+        CompactionThreads::start(&keyspaces.compactions, &keyspaces.db, &health, reserve_bytes)?;
 
     let bound = Timestamp(keyspaces.meta_u64(meta::TIMESTAMP_BOUND)?.unwrap_or(0));
     // Network clients keep running when this machine crashes. The upper bound on allocated timestamps must
@@ -146,7 +149,8 @@ fn builder(path: &Path) -> fjall::Result<DatabaseBuilder<Database>> {
     Ok(Database::builder(path).max_journaling_size(u64::MAX))
 }
 
-fn open_engine(path: &Arc<Path>, options: &EmbeddedOptions) -> Result<Arc<Keyspaces>> {
+fn open_engine(health: &Arc<DiskHealth>, options: &EmbeddedOptions) -> Result<Arc<Keyspaces>> {
+    let path = &health.path;
     let range_cache_bytes = options.cache_bytes / RANGE_CACHE_SHARE;
     let compactions = CompactionScheduler::new();
     let slots = compactions.live_slots.clone();
@@ -158,7 +162,13 @@ fn open_engine(path: &Arc<Path>, options: &EmbeddedOptions) -> Result<Arc<Keyspa
             .with_compaction_filter_factories(Arc::new(filters))
             .open()
     })?;
-    let keyspaces = Keyspaces::open(db, path.clone(), options, compactions, range_cache_bytes as usize)?;
+    let keyspaces = Keyspaces::open(
+        db,
+        health.clone(),
+        options,
+        compactions,
+        range_cache_bytes as usize,
+    )?;
     Ok(Arc::new(keyspaces))
 }
 
@@ -205,6 +215,7 @@ fn newest_batch(path: &Path, meta: &Keyspace) -> Result<Option<u64>> {
 /// counters.
 fn check_batches(path: &Path, keyspaces: &Keyspaces, opened: &LockedDirectory) -> Result<BatchCounters> {
     if opened.is_new() {
+        layout::sync_names(path).map_err(|e| map_io(path, &e))?;
         // Store an initial batch number, so that a later startup that finds none can report data loss.
         keyspaces
             .meta
@@ -270,6 +281,7 @@ pub(crate) fn close(core: &Core) -> Result<()> {
     if !core.shutdown.join() {
         return Ok(());
     }
+    core.keyspaces.health.check()?;
     cleanup_ledger::save(core);
     // Persist the last allocated timestamp, so that the next startup resumes from it and not from the stored
     // upper bound, which is set ahead of the clock.

@@ -95,9 +95,8 @@ pub struct LogOptions {
     /// The maximum size of the unshipped log on disk, in bytes. If it is exceeded, the unshipped records are
     /// discarded and the log restarts on a new timeline, which needs a new base backup.
     pub spool_bytes: u64,
-    /// The end of the log that has already been shipped. Opening fails with `Invalid` if the store is at an
-    /// earlier position on the same timeline.
-    pub shipped: Option<crate::log::LogPosition>,
+    /// The log that has already been shipped. Opening fails with `Invalid` if the store lacks a batch of it.
+    pub shipped: Option<crate::log::ShippedLog>,
 }
 
 /// The thresholds at which reads switch strategy. They affect only performance, never results. The defaults

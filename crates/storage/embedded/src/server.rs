@@ -82,9 +82,9 @@ impl EmbeddedStore {
         } else {
             PersistMode::Buffer
         };
-        let apply = |batch: fjall::OwnedWriteBatch| batch.commit().map_err(|e| keyspaces.map_error(e));
+        let (batch, is_synced) = (batch.durability(Some(mode)), self.core.options.sync);
         self.core
-            .commit_batch(record, batch.durability(Some(mode)), apply)
+            .commit_batch(record, batch, is_synced, |batch| keyspaces.commit(batch))
     }
 
     /// Returns the store's current time in milliseconds.

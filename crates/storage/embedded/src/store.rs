@@ -36,6 +36,8 @@ use ilmenite_store::{
 /// The number of keys above which `batch_get` tries a batched lookup without consulting the range cache
 /// first.
 const MANY_KEYS: usize = 64;
+/// The duration of a commit's write after which the disk is reported as not working.
+const READINESS_STALL: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// The embedded store. Dropping it has the same effect as `close`, except that errors are only logged.
 pub struct EmbeddedStore {
@@ -312,6 +314,14 @@ impl Store for EmbeddedStore {
 
     fn reserve_at(&self, dir: &std::path::Path) -> Option<u64> {
         crate::disk_space::share_a_disk(&self.core.path, dir).then_some(self.core.options.reserve_disk_bytes)
+    }
+
+    fn is_disk_working(&self) -> bool {
+        self.core
+            .keyspaces
+            .health
+            .check_responsive(READINESS_STALL)
+            .is_ok()
     }
 
     fn shipping(&self) -> Option<ilmenite_store::LogShippingStatus> {

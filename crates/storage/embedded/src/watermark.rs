@@ -26,6 +26,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use crate::error::map_error;
+use crate::replacement;
+use ilmenite_base::disk;
 use ilmenite_fjall_internals::journal::{self, BatchMark};
 use ilmenite_fjall_internals::map_io;
 use ilmenite_fjall_internals::{layout, sst_files};
@@ -132,7 +134,8 @@ fn write_file(path: &Path, number: u64) -> Result<()> {
             file.write_all(line(number).as_bytes())?;
             file.sync_all()
         })
-        .and_then(|()| std::fs::rename(&temporary, path.join(FILE)));
+        .and_then(|()| std::fs::rename(&temporary, path.join(FILE)))
+        .and_then(|()| disk::sync_directory(path));
     written.map_err(|e| map_io(path, &e))
 }
 
@@ -184,8 +187,8 @@ pub(crate) struct LockedDirectory {
     pub lock: File,
 }
 
-/// Locks and validates the directory. It rejects a damaged directory that fjall would silently reinitialize
-/// or clean up.
+/// Locks and validates the directory, and makes its state durable. It rejects a damaged directory that fjall
+/// would silently reinitialize or clean up.
 pub(crate) fn before_open(path: &Path) -> Result<LockedDirectory> {
     let map_err = |e| map_io(path, &e);
     std::fs::create_dir_all(path).map_err(map_err)?;
@@ -207,16 +210,17 @@ pub(crate) fn before_open(path: &Path) -> Result<LockedDirectory> {
             Err(std::fs::TryLockError::Error(e)) => return Err(map_err(e)),
         }
     }
+    replacement::install(path, is_store_file).map_err(map_err)?;
     let mut names = BTreeSet::new();
     for entry in std::fs::read_dir(path).map_err(map_err)? {
         let name = entry.map_err(map_err)?.file_name();
-        if name != "lost+found" && name != LOCK_FILE {
+        if name != "lost+found" && name != LOCK_FILE && name != TEMPORARY {
             names.insert(name.to_string_lossy().into_owned());
         }
     }
     if names.is_empty() {
         write_file(path, 0)?;
-        return Ok(LockedDirectory::new_store(lock));
+        return LockedDirectory::new_store(path, lock);
     }
     let ours = [FILE, layout::VERSION_MARKER, layout::KEYSPACES]
         .iter()
@@ -229,23 +233,21 @@ pub(crate) fn before_open(path: &Path) -> Result<LockedDirectory> {
         )));
     }
     let saved = read_file(path)?;
-    if saved == 0 {
-        // Creating the store was interrupted before any commit could be acknowledged, so start the creation
-        // again.
-        let keyspaces = path.join(layout::KEYSPACES);
-        if names.contains(layout::KEYSPACES) {
-            std::fs::remove_dir_all(keyspaces).map_err(map_err)?;
-        }
-        let engine_files = [layout::VERSION_MARKER, layout::LOCK, LATEST];
-        for name in journals().map(String::as_str).chain(engine_files) {
-            if names.contains(name) {
-                std::fs::remove_file(path.join(name)).map_err(map_err)?;
-            }
-        }
-        return Ok(LockedDirectory::new_store(lock));
-    }
     let latest = std::fs::read(path.join(LATEST)).ok();
     let watermark = latest.and_then(|text| parse(&text)).unwrap_or(0).max(saved);
+    // The markers alone never justify a deletion, because they may be outdated.
+    if watermark == 0
+        && !journal::has_commits(path).map_err(map_err)?
+        && !layout::has_ssts(path).map_err(map_err)?
+    {
+        // Creating the store was interrupted, so start the creation again.
+        for name in names.iter().filter(|name| *name != FILE && is_store_file(name)) {
+            replacement::remove(&path.join(name)).map_err(map_err)?;
+        }
+        disk::sync_directory(path).map_err(map_err)?;
+        return LockedDirectory::new_store(path, lock);
+    }
+    let watermark = watermark.max(1);
     for name in [layout::VERSION_MARKER, layout::LOCK, layout::KEYSPACES] {
         if !names.contains(name) {
             return Err(damaged(
@@ -254,10 +256,7 @@ pub(crate) fn before_open(path: &Path) -> Result<LockedDirectory> {
             ));
         }
     }
-    if journals().next().is_none() {
-        return Err(damaged(path, "the data directory has no journal file (*.jnl)"));
-    }
-    journal::check(path, watermark)?;
+    let tail = journal::check(path, watermark)?;
     // Without its keyspace list, fjall would treat all keyspaces as orphans and delete them.
     let manifest = layout::keyspace_list(path).join(layout::CURRENT);
     if !manifest.metadata().is_ok_and(|m| m.len() > 0) {
@@ -266,11 +265,26 @@ pub(crate) fn before_open(path: &Path) -> Result<LockedDirectory> {
             "the manifest of the keyspace list is missing or empty",
         ));
     }
+    layout::sync_names(path).map_err(map_err)?;
+    tail.repair()?;
     Ok(LockedDirectory {
         watermark,
         saved,
         lock,
     })
+}
+
+/// Returns whether this entry of a data directory holds a part of the store's state.
+fn is_store_file(name: &str) -> bool {
+    [
+        FILE,
+        LATEST,
+        layout::VERSION_MARKER,
+        layout::LOCK,
+        layout::KEYSPACES,
+    ]
+    .contains(&name)
+        || layout::is_journal(name)
 }
 
 /// Opens fjall through `open`, and converts its panics on corrupt files into errors. The error names the
@@ -333,12 +347,13 @@ pub(crate) fn after_open(
 }
 
 impl LockedDirectory {
-    fn new_store(lock: File) -> Self {
-        LockedDirectory {
+    fn new_store(path: &Path, lock: File) -> Result<Self> {
+        disk::sync_ancestors(path).map_err(|e| map_io(path, &e))?;
+        Ok(LockedDirectory {
             watermark: 0,
             saved: 0,
             lock,
-        }
+        })
     }
 
     pub(crate) fn is_new(&self) -> bool {

@@ -1,4 +1,4 @@
-//! Validates fjall's journals before fjall recovers from them.
+//! Validates and repairs fjall's journals before fjall recovers from them.
 //!
 //! fjall's recovery truncates a journal at the first unreadable batch and continues with the next file. That
 //! is correct only for a torn write at the end of the last journal. Every earlier journal was synced
@@ -9,12 +9,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use xxhash_rust::xxh3::Xxh3;
 
 use super::layout;
 use crate::map_io;
+use ilmenite_base::disk;
 use ilmenite_store::{Error, Result};
 
 const START: u8 = 1;
@@ -112,18 +114,15 @@ pub(super) fn parse_with(bytes: &[u8], mut keyspace: impl FnMut(u64)) -> Option<
     })
 }
 
-/// Searches `bytes` at every offset for the first intact batch that has a `BatchMark` (the row with the
-/// batch's number), and returns that mark.
-fn find_mark(bytes: &[u8]) -> Option<BatchMark> {
-    let mut at = 0;
-    while at < bytes.len() {
-        match parse(&bytes[at..]) {
-            Some(Batch { mark: Some(mark), .. }) => return Some(mark),
-            Some(batch) => at += batch.len,
-            None => at += 1,
-        }
+/// Searches `bytes` at every offset for intact batches, and returns their marks.
+fn find_marks(bytes: &[u8]) -> Vec<BatchMark> {
+    let (mut at, mut marks) = (0, Vec::new());
+    while let Some(skipped) = bytes[at..].iter().position(|byte| *byte == START) {
+        let batch = parse(&bytes[at + skipped..]);
+        at += skipped + batch.as_ref().map_or(1, |batch| batch.len);
+        marks.extend(batch.and_then(|batch| batch.mark));
     }
-    None
+    marks
 }
 
 /// Returns the paths of the journal files, oldest first.
@@ -178,60 +177,110 @@ pub(super) fn join(path: &Path) -> io::Result<()> {
     // Remove the temporary file on failure, because it may have used up the free disk space.
     written.inspect_err(|_| drop(fs::remove_file(&temporary)))?;
     fs::rename(temporary, newest)?;
-    fs::File::open(path)?.sync_all()?;
+    disk::sync_directory(path)?;
     sealed.iter().try_for_each(fs::remove_file)
 }
 
-/// Checks all journals in `path` for corruption and missing batches. `watermark` is the number of a batch
-/// that is known to be synced.
-pub fn check(path: &Path, watermark: u64) -> Result<()> {
+/// Returns whether the journals contain more than the creation of a store writes, which ends with batch 1.
+pub fn has_commits(path: &Path) -> io::Result<bool> {
+    const CREATION_BYTES: usize = 2 << 10;
+    for file in list(path)? {
+        let bytes = fs::read(&file)?;
+        if file.file_stem().is_some_and(|number| number != "0")
+            || bytes.iter().skip(CREATION_BYTES).any(|byte| *byte != 0)
+            || find_marks(&bytes).iter().any(|mark| mark.number > 1)
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The part of the newest journal that is not known to be synced.
+pub struct UnsyncedTail {
+    file: PathBuf,
+    start: u64,
+    /// The intact batches from `start` on.
+    batches: Vec<u8>,
+    /// Whether the remains of further batches follow.
+    is_torn: bool,
+}
+
+impl UnsyncedTail {
+    /// Makes the intact batches durable, and discards the rest.
+    ///
+    /// The batches are written again, because Linux marks a page as clean even if its sync fails. A torn
+    /// batch must go, because fjall refuses to open if only a page in its middle is missing.
+    pub fn repair(self) -> Result<()> {
+        let repaired = fs::File::options().write(true).open(&self.file).and_then(|file| {
+            file.write_all_at(&self.batches, self.start)?;
+            if self.is_torn {
+                tracing::info!(file = %self.file.display(), "discarding the torn end of the journal");
+                file.set_len(self.start + self.batches.len() as u64)?;
+            }
+            file.sync_all()
+        });
+        repaired.map_err(|e| map_io(&self.file, &e))
+    }
+}
+
+/// Checks all journals in `path` for corruption and missing batches, and changes nothing. `watermark` is the
+/// number of a batch that is known to be synced.
+pub fn check(path: &Path, watermark: u64) -> Result<UnsyncedTail> {
     let journals = list(path).map_err(|e| map_io(path, &e))?;
-    let last_journal = journals.len().saturating_sub(1);
-    let mut newest: Option<u64> = None;
-    for (i, file) in journals.iter().enumerate() {
-        let bytes = fs::read(file).map_err(|e| map_io(file, &e))?;
-        let mut at = 0;
+    let (mut newest, mut tail): (Option<u64>, Option<UnsyncedTail>) = (None, None);
+    for file in journals {
+        if let Some(sealed) = tail.take().filter(|tail| tail.is_torn) {
+            let at = sealed.start + sealed.batches.len() as u64;
+            let detail = format!(
+                "the journal is corrupt at byte {at}; this is not a torn write, because newer journals exist"
+            );
+            return Err(damaged(&sealed.file, detail));
+        }
+        let bytes = fs::read(&file).map_err(|e| map_io(&file, &e))?;
+        let (mut at, mut synced_end) = (0, 0);
         while let Some(batch) = parse(&bytes[at..]) {
             at += batch.len;
             newest = batch.mark.map(|m| m.number).or(newest);
-        }
-        let rest = &bytes[at..];
-        if rest.iter().all(|&b| b == 0) {
-            continue;
-        }
-        if i < last_journal {
-            return Err(damaged(
-                file,
-                format!(
-                    "the journal is corrupt at byte {at}; this is not a torn write, because newer journals \
-                     exist"
-                ),
-            ));
-        }
-        if let Some(mark) = find_mark(rest) {
-            let before = newest.unwrap_or(mark.number.saturating_sub(2));
-            if mark.synced > before {
-                return Err(damaged(
-                    file,
-                    format!(
-                        "the journal is corrupt at byte {at}, after commit batch {before}, although \
-                         batches up to {} were synced",
-                        mark.synced
-                    ),
-                ));
+            if batch.mark.is_some_and(|mark| mark.number <= watermark) {
+                synced_end = at;
             }
         }
+        let is_torn = bytes[at..].iter().any(|byte| *byte != 0);
+        let later = if is_torn {
+            find_marks(&bytes[at..])
+        } else {
+            Vec::new()
+        };
+        if let Some(first) = later.first() {
+            let before = newest.unwrap_or(first.number.saturating_sub(1));
+            let synced = later.iter().map(|mark| mark.synced).fold(watermark, u64::max);
+            if synced > before {
+                let detail = format!(
+                    "the journal is corrupt at byte {at}, after commit batch {before}, although batches up to \
+                     {synced} were synced"
+                );
+                return Err(damaged(&file, detail));
+            }
+        }
+        tail = Some(UnsyncedTail {
+            file,
+            start: synced_end as u64,
+            batches: bytes[synced_end..at].to_vec(),
+            is_torn,
+        });
     }
+    let tail = tail.ok_or_else(|| damaged(path, "the data directory has no journal file (*.jnl)".into()))?;
     // If no batch in the journals has a batch number, all commit batches were flushed to SSTs. The newest
     // batch number is then read from the meta keyspace and checked after fjall has opened.
-    match (newest, journals.last()) {
-        (Some(newest), Some(file)) if newest < watermark => Err(damaged(
-            file,
+    match newest {
+        Some(newest) if newest < watermark => Err(damaged(
+            &tail.file,
             format!(
                 "the journal ends at commit batch {newest}, although batches up to {watermark} were synced"
             ),
         )),
-        _ => Ok(()),
+        _ => Ok(tail),
     }
 }
 

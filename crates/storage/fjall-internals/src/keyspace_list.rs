@@ -105,8 +105,14 @@ fn set_everywhere(store: &Path, setting: &[u8], value: &[u8]) -> lsm_tree::Resul
     ingestion.finish()
 }
 
+/// Returns the number of the list's manifest on disk. Creating or dropping a keyspace adds 1, and so does the
+/// compaction that may follow.
+pub fn version(store: &Path) -> io::Result<u64> {
+    Ok(current_manifest(&layout::keyspace_list(store))?.0)
+}
+
 /// Deletes all but the newest copy of fjall's keyspace list. The caller must ensure that no keyspace is
-/// created or dropped concurrently.
+/// created or dropped concurrently, and that the last change of the list and its compaction have succeeded.
 pub fn sweep(store: &Path) {
     if let Err(error) = remove_former(&layout::keyspace_list(store)) {
         tracing::warn!(%error, "cannot delete old copies of the storage engine's keyspace list; they remain until the next \

@@ -10,6 +10,9 @@
 //! ```
 
 use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use ilmenite_base::disk;
 
 pub const VERSION_MARKER: &str = "version";
 pub const LOCK: &str = "lock";
@@ -41,12 +44,42 @@ pub fn sst(tree: &Path, id: u64) -> PathBuf {
     tree.join(SSTS).join(id.to_string())
 }
 
+/// Returns the directories of the store's LSM trees, including that of the keyspace list.
+pub(super) fn trees(store: &Path) -> io::Result<Vec<PathBuf>> {
+    match fs::read_dir(store.join(KEYSPACES)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        entries => entries?.map(|entry| Ok(entry?.path())).collect(),
+    }
+}
+
+/// Returns whether any keyspace has an SST.
+pub fn has_ssts(store: &Path) -> io::Result<bool> {
+    let has_sst = |tree: &PathBuf| fs::read_dir(tree.join(SSTS)).is_ok_and(|mut ssts| ssts.next().is_some());
+    let list = keyspace_list(store);
+    Ok(trees(store)?.iter().filter(|tree| **tree != list).any(has_sst))
+}
+
+/// Makes the directories of new keyspaces durable, which fjall omits.
+pub fn sync_new_keyspaces(store: &Path) -> io::Result<()> {
+    disk::sync_directory(&store.join(KEYSPACES))
+}
+
+/// Makes the current names of all manifests and journals durable. fjall's recovery deletes the files that
+/// they do not list, although the previous process may have failed to sync them.
+pub fn sync_names(store: &Path) -> io::Result<()> {
+    for tree in trees(store)? {
+        disk::sync_directory(&tree)?;
+    }
+    sync_new_keyspaces(store)?;
+    disk::sync_directory(store)
+}
+
 /// Returns the path of the first SST or manifest that lacks its trailer, or of an empty `current` file.
 pub fn find_damaged(store: &Path) -> Option<String> {
     let is_number = |text: &str| text.bytes().all(|b| b.is_ascii_digit());
     let mut folders = vec![store.join(KEYSPACES)];
     while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(folder).ok()?.filter_map(|e| e.ok()) {
+        for entry in fs::read_dir(folder).ok()?.filter_map(|e| e.ok()) {
             let file = entry.path();
             if file.is_dir() {
                 folders.push(file);
@@ -67,7 +100,7 @@ pub fn find_damaged(store: &Path) -> Option<String> {
 }
 
 fn has_trailer(file: &Path) -> bool {
-    std::fs::read(file).is_ok_and(|bytes| {
+    fs::read(file).is_ok_and(|bytes| {
         bytes
             .len()
             .checked_sub(TRAILER_BYTES)

@@ -16,7 +16,8 @@
 //!   journal once 64,000,000 bytes are written. See fjall's `journal/writer.rs` and `worker_pool.rs`.
 //! - `keyspace_list`: the list of keyspaces is an uncompressed LSM tree, whose old versions fjall never reads
 //!   or deletes while it runs. The file `current` starts with the number of the manifest, whose `tables`
-//!   section lists the SSTs. The list holds each keyspace's compaction settings. See fjall's
+//!   section lists the SSTs. The list holds each keyspace's compaction settings. A failed compaction of the
+//!   list is only logged, on the calling thread. See fjall's
 //!   `meta_keyspace.rs` and `keyspace/options.rs`, and lsm-tree's `version/`.
 //! - `merges`: the conditions under which leveled compaction merges or moves SSTs, and that a failed
 //!   compaction leaves the tree unchanged. See lsm-tree's `compaction/`.
@@ -69,6 +70,9 @@ pub use io_error::map_io;
 
 /// The names of fjall and its libraries, which are the targets of their log messages.
 pub const ENGINE_CRATES: [&str; 3] = ["fjall", "lsm_tree", "sfa"];
+/// The target of the message, with the file's path, that fjall logs if it cannot write or sync a journal. It
+/// does so before it releases the journal's lock, but a worker rejects further writes only afterwards.
+pub const JOURNAL_LOG_TARGET: &str = "fjall::journal::writer";
 
 #[cfg(test)]
 mod tests;

@@ -86,6 +86,14 @@ fn checksum(path: &Path) -> io::Result<u128> {
     }
 }
 
+/// Returns whether a failed change of the keyspace's SSTs has reached the disk. The next change would then
+/// overwrite the current manifest in place.
+pub fn is_manifest_ahead(keyspace: &Keyspace) -> io::Result<bool> {
+    // The disk is read first, because `current_version` waits for a change that is in progress.
+    let (on_disk, _) = keyspace_list::current_manifest(keyspace.path())?;
+    Ok(on_disk > keyspace.tree.current_version().id())
+}
+
 fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),

@@ -5,7 +5,6 @@
 //! store with more such keyspaces would never open. Before fjall opens such a store, this module merges all
 //! journals into one unsealed journal and compacts level 0 of the excess keyspaces.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -62,16 +61,8 @@ pub fn reduce(store: &Path, max_tasks: usize) -> lsm_tree::Result<()> {
 /// Returns the directories of all fully created keyspaces, except fjall's internal keyspace list.
 fn folders(store: &Path) -> std::io::Result<Vec<PathBuf>> {
     let registry = layout::keyspace_list(store);
-    let Some(all) = registry.parent().filter(|all| all.exists()) else {
-        return Ok(Vec::new());
-    };
-    let mut folders = Vec::new();
-    for entry in fs::read_dir(all)? {
-        let folder = entry?.path();
-        if folder != registry && folder.join(layout::CURRENT).exists() {
-            folders.push(folder);
-        }
-    }
+    let mut folders = layout::trees(store)?;
+    folders.retain(|folder| *folder != registry && folder.join(layout::CURRENT).exists());
     Ok(folders)
 }
 
@@ -82,6 +73,8 @@ fn open(folder: &Path) -> lsm_tree::Result<AnyTree> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use fjall::{Database, Keyspace, KeyspaceCreateOptions};
 
     use super::*;

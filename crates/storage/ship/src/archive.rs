@@ -5,6 +5,7 @@
 //! base/NUMBER-ID/PART     records of a base backup; later records are in the segments from NUMBER on
 //! base/NUMBER-ID/manifest written last, deleted first
 //! pins/ID                 marks a restore in progress
+//! reports/difference      the position at which a standby last differed from the leader
 //!
 //! object := "ilmenite log FORMAT CHECKSUM\n"  JSON "\n"  zstd-compressed records
 //! ```
@@ -17,7 +18,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ilmenite_base::{ErrorClass, RetryPolicy, rng};
-use ilmenite_embedded::LogPosition;
+use ilmenite_embedded::{LogPosition, ReplicaCondition};
 use ilmenite_objstore::{Error as StorageError, ObjectStorage, StorageErrorKind};
 use ilmenite_store::Timestamp;
 use serde::de::DeserializeOwned;
@@ -28,7 +29,9 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use crate::blocking;
 use crate::error::{Error, Result};
 
-const FORMAT: u32 = 1;
+/// The format of new objects. Format 2 adds the outcomes of ingests, and checksums, to the records.
+const FORMAT: u32 = 2;
+const DIFFERENCE: &str = "reports/difference";
 pub(crate) const GROUP_SEGMENTS: u64 = 4096;
 /// The size limit of an archive object. It exceeds the size of the largest transaction.
 const MAX_OBJECT_BYTES: u64 = 1 << 30;
@@ -55,6 +58,9 @@ pub(crate) struct Segment {
     pub to: LogPosition,
     /// All commits up to this timestamp are in this segment or an earlier one.
     pub until: Timestamp,
+    /// See `ShippedLog::batches_end`. `None` means the end of this segment.
+    #[serde(default)]
+    pub batches_end: Option<u64>,
     /// How long the writer may serve requests after it started writing this segment. `None` means
     /// indefinitely.
     pub lease_ms: Option<u64>,
@@ -71,9 +77,23 @@ pub(crate) struct Manifest {
     pub parts: u64,
     /// The uncompressed size of the base backup's records.
     pub bytes: u64,
+    /// Whether the log after this base backup records the outcomes of ingests, which format 1 does not.
+    #[serde(default)]
+    pub has_ingest_outcomes: bool,
 }
 
 impl Manifest {
+    /// Returns whether loading this base backup improves the condition of a replica.
+    pub(crate) fn repairs(&self, condition: ReplicaCondition) -> bool {
+        match condition {
+            ReplicaCondition::Sound => false,
+            ReplicaCondition::Suspect => self.has_ingest_outcomes,
+            ReplicaCondition::DiffersAt(at) => {
+                self.position.timeline != at.timeline || self.position.has_reached(at)
+            }
+        }
+    }
+
     /// Returns the key that orders base backups from the oldest to the newest.
     pub(crate) fn order(&self) -> (u64, Timestamp) {
         (self.first_segment, self.ts)
@@ -106,9 +126,9 @@ pub(crate) fn new_base_name(first_segment: u64) -> String {
     format!("{first_segment:016x}-{}", rng::hex_id())
 }
 
-fn first_line(path: &str, rest: &[u8]) -> String {
+fn first_line(format: u32, path: &str, rest: &[u8]) -> String {
     let checksum = xxh3_64_with_seed(rest, xxh3_64(path.as_bytes()));
-    format!("ilmenite log {FORMAT} {checksum:016x}")
+    format!("ilmenite log {format} {checksum:016x}")
 }
 
 fn encode(path: &str, head: &impl Serialize, records: &[u8]) -> Result<Bytes> {
@@ -116,7 +136,9 @@ fn encode(path: &str, head: &impl Serialize, records: &[u8]) -> Result<Bytes> {
     let mut rest = serde_json::to_vec(head).map_err(|e| bug(&e))?;
     rest.push(b'\n');
     rest.extend(zstd::bulk::compress(records, ZSTD_LEVEL).map_err(|e| bug(&e))?);
-    Ok([first_line(path, &rest).as_bytes(), b"\n", &rest].concat().into())
+    Ok([first_line(FORMAT, path, &rest).as_bytes(), b"\n", &rest]
+        .concat()
+        .into())
 }
 
 /// Verifies an object's checksum, and returns its header and its compressed records.
@@ -127,14 +149,16 @@ fn decode<T: DeserializeOwned>(path: &str, mut object: Bytes) -> std::result::Re
             .ok_or("the log archive header is missing")
     };
     let line = take_line(&mut object)?;
-    if !line.starts_with(format!("ilmenite log {FORMAT} ").as_bytes()) {
+    let Some(format) =
+        (1..=FORMAT).find(|format| line.starts_with(format!("ilmenite log {format} ").as_bytes()))
+    else {
         return Err(
             "the object is not part of a log archive, was written by a newer Ilmenite version, or is \
              encrypted"
                 .into(),
         );
-    }
-    if line != first_line(path, &object) {
+    };
+    if line != first_line(format, path, &object) {
         return Err("checksum mismatch".into());
     }
     let head = serde_json::from_slice(&take_line(&mut object)?);
@@ -378,6 +402,18 @@ impl Archive {
         // Ignore base backups that were written after the last segment was read.
         bases.retain(|base| base.first_segment <= last.number + 1);
         Ok((bases, Some(last)))
+    }
+
+    /// Asks the leader for a base backup after the position at which a standby differs from it.
+    pub(crate) async fn report_difference(&self, at: LogPosition) -> Result<()> {
+        Ok(self
+            .storage
+            .put(DIFFERENCE, encode(DIFFERENCE, &at, &[])?, &self.never)
+            .await?)
+    }
+
+    pub(crate) async fn reported_difference(&self) -> Result<Option<LogPosition>> {
+        Ok(self.get(DIFFERENCE).await?.map(|(at, _)| at))
     }
 
     pub(crate) async fn put_pin(&self, name: &str, pin: &Pin) -> Result<()> {

@@ -1,12 +1,13 @@
 //! Maintains the leader's base backups: decides when a new one is due, writes it, and deletes the base
 //! backups and segments that the retention period no longer needs.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
+use ilmenite_base::metrics::{IntCounter, counter};
 use ilmenite_base::{background, clock};
-use ilmenite_embedded::{BaseBackupReader, StoreLog};
+use ilmenite_embedded::{BaseBackupReader, ReplicaCondition, StoreLog};
 use ilmenite_store::Timestamp;
 use tokio::sync::mpsc;
 
@@ -28,6 +29,13 @@ const MAX_AGE: Duration = Duration::from_secs(24 * 3600);
 /// that was emptied.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+static DIFFERENCES: LazyLock<IntCounter> = LazyLock::new(|| {
+    counter(
+        "ilmenite_log_standby_differences_total",
+        "Times that a base backup was started because a standby's data differed from the leader's.",
+    )
+});
 
 /// The state that the writer of segments shares with the writer of base backups.
 pub(crate) struct ShippingProgress {
@@ -53,6 +61,7 @@ pub(crate) async fn keep(
     progress: Arc<ShippingProgress>,
     retention: Duration,
 ) {
+    LazyLock::force(&DIFFERENCES);
     let mut keeper = BaseBackupManager {
         archive,
         log,
@@ -112,6 +121,15 @@ impl BaseBackupManager {
                     self.progress.needs_segment.store(true, Ordering::SeqCst);
                     return Ok(());
                 }
+                if let Some(at) = self.archive.reported_difference().await?
+                    && !newest.repairs(ReplicaCondition::DiffersAt(at))
+                {
+                    tracing::error!(
+                        "a standby's data differs from this store's; writing a base backup for it"
+                    );
+                    DIFFERENCES.inc();
+                    return self.write().await;
+                }
                 checked = Some(Instant::now());
             }
             if self.is_due(&newest) {
@@ -148,6 +166,7 @@ impl BaseBackupManager {
         let end = self.log.end();
         let age = Duration::from_millis(clock::wall_ms().saturating_sub(newest.ts.millis()));
         !end.has_reached(newest.position)
+            || !newest.has_ingest_outcomes
             || end.offset - newest.position.offset > newest.bytes.max(LEAST_LOG_BYTES)
             || age >= MAX_AGE.min(self.retention / 2)
     }
@@ -195,6 +214,7 @@ impl BaseBackupManager {
             first_segment,
             parts: 0,
             bytes: 0,
+            has_ingest_outcomes: true,
         };
         let is_of_use = || self.log.end().timeline == manifest.position.timeline;
         let mut parts = read(base)?;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
-use ilmenite_embedded::{EmbeddedOptions, LogPosition, Replica};
+use ilmenite_embedded::{EmbeddedOptions, LogPosition, Replica, ReplicaCondition};
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_store::Timestamp;
 use tokio::sync::Notify;
@@ -25,11 +25,34 @@ const SEGMENTS_AHEAD: usize = 16;
 /// The interval at which a standby logs its progress and checks whether the archive has later segments
 /// although the next one is missing.
 const REVIEW: Duration = Duration::from_secs(30);
+/// The duration from which a poll counts as an outage of the archive, because its requests were probably
+/// retried.
+const SLOW_POLL: Duration = Duration::from_millis(500);
+
+/// A replica's directory, shared with the blocking threads that apply records. Only one thread uses it at a
+/// time.
+struct ReplicaDirectory {
+    path: PathBuf,
+    options: EmbeddedOptions,
+    /// The replica, unless it is closed until its next use.
+    replica: Mutex<Option<Replica>>,
+}
+
+impl ReplicaDirectory {
+    /// Passes the open replica to `work`. It stays open if `work` puts it into the slot. This call blocks.
+    fn open<T>(&self, work: impl FnOnce(Replica, &mut Option<Replica>) -> Result<T>) -> Result<T> {
+        let panicked = |_| ilmenite_store::Error::Bug("a thread panicked while applying the log".into());
+        let mut slot = self.replica.lock().map_err(panicked)?;
+        let replica = slot
+            .take()
+            .map_or_else(|| Replica::open(&self.path, &self.options), Ok)?;
+        work(replica, &mut slot)
+    }
+}
 
 struct Follower {
     archive: Archive,
-    /// The replica, shared with the blocking threads that apply records. Only one thread uses it at a time.
-    replica: Arc<Mutex<Replica>>,
+    directory: Arc<ReplicaDirectory>,
     position: Option<LogPosition>,
     /// All commits up to this timestamp have been applied.
     until: Timestamp,
@@ -48,25 +71,41 @@ enum ApplyOutcome {
 
 impl Follower {
     async fn open(archive: Archive, path: &Path, options: &EmbeddedOptions) -> Result<Follower> {
-        let (path, options) = (path.to_owned(), options.clone());
-        let replica = blocking(move || Ok(Replica::open(&path, &options)?)).await?;
-        Ok(Follower {
+        let mut follower = Follower {
             archive,
-            position: replica.position(),
-            replica: Arc::new(Mutex::new(replica)),
+            directory: Arc::new(ReplicaDirectory {
+                path: path.to_owned(),
+                options: options.clone(),
+                replica: Mutex::default(),
+            }),
+            position: None,
             until: Timestamp::ZERO,
             next: 0,
             last: None,
-        })
+        };
+        follower.load_position().await?;
+        Ok(follower)
     }
 
+    async fn load_position(&mut self) -> Result<()> {
+        self.position = self.with(|replica| Ok(replica.position())).await?;
+        Ok(())
+    }
+
+    /// Runs `work` on the replica. After a failed write, the replica is reopened for its next use.
     async fn with<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Replica) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let replica = self.replica.clone();
-        let panicked = || ilmenite_store::Error::Bug("a thread panicked while applying the log".into());
-        blocking(move || work(&mut *replica.lock().map_err(|_| panicked())?)).await
+        let directory = self.directory.clone();
+        blocking(move || {
+            directory.open(|mut replica, slot| {
+                let outcome = work(&mut replica);
+                *slot = Some(replica).filter(|replica| outcome.is_ok() || !replica.has_failed());
+                outcome
+            })
+        })
+        .await
     }
 
     async fn reached(&mut self, position: LogPosition, ts: Timestamp) -> Result<()> {
@@ -76,8 +115,28 @@ impl Follower {
         Ok(())
     }
 
-    /// Replaces the replica's contents with a base backup.
+    /// Replaces the replica's contents with a base backup. A usable replica stays until that is complete.
     async fn load(&mut self, base: &Manifest) -> Result<()> {
+        if self.position.is_none() {
+            return self.load_in_place(base).await;
+        }
+        let path = self.with(|replica| Ok(replica.begin_replacement()?)).await?;
+        let mut new = Follower::open(self.archive.clone(), &path, &self.directory.options).await?;
+        let loaded = new.load_in_place(base).await;
+        new.close().await?;
+        if loaded.is_err() {
+            // This frees the disk space of the incomplete copy.
+            self.with(|replica| Ok(replica.begin_replacement()?)).await?;
+            return loaded;
+        }
+        let directory = self.directory.clone();
+        self.last = None;
+        blocking(move || directory.open(|replica, _| Ok(replica.complete_replacement()?))).await?;
+        (self.next, self.until) = (base.first_segment, base.ts);
+        self.reached(base.position, base.ts).await
+    }
+
+    async fn load_in_place(&mut self, base: &Manifest) -> Result<()> {
         tracing::info!(
             base = base.name,
             bytes = base.bytes,
@@ -93,6 +152,12 @@ impl Follower {
                 .await?;
         }
         drop(parts);
+        let condition = match base.has_ingest_outcomes {
+            true => ReplicaCondition::Sound,
+            false => ReplicaCondition::Suspect,
+        };
+        self.with(move |replica| Ok(replica.set_condition(condition)?))
+            .await?;
         (self.next, self.until) = (base.first_segment, base.ts);
         self.reached(base.position, base.ts).await
     }
@@ -151,7 +216,7 @@ impl Follower {
     /// Closes the replica's data directory.
     async fn close(self) -> Result<()> {
         blocking(move || {
-            drop(self.replica);
+            drop(self.directory);
             Ok(())
         })
         .await
@@ -233,8 +298,11 @@ pub struct Standby {
 
 /// The state that a standby uses to decide when to take over from the leader.
 struct LeaderMonitor {
-    /// The time at which the standby last saw a new segment.
+    /// The time at which the standby last saw a new segment. It moves forward by the time for which the
+    /// archive was unavailable, because the leader could not renew its lease then either.
     quiet_since: Instant,
+    /// Whether the previous poll has failed.
+    has_failed: bool,
     reviewed: Option<Instant>,
     is_told: bool,
 }
@@ -282,6 +350,7 @@ impl Standby {
         let name = writer(&self.path)?;
         let mut watch = LeaderMonitor {
             quiet_since: Instant::now(),
+            has_failed: false,
             reviewed: None,
             is_told: false,
         };
@@ -300,7 +369,7 @@ impl Standby {
                 Err(error @ Error::Refused(_)) => return Err(error),
                 Err(error) => {
                     tracing::warn!(%error, "standby: cannot follow the archived log; retrying");
-                    watch.reviewed = None;
+                    (watch.reviewed, watch.has_failed) = (None, true);
                     attempts.record_failure().unwrap_or_default()
                 }
             };
@@ -316,7 +385,11 @@ impl Standby {
         watch: &mut LeaderMonitor,
         name: &str,
     ) -> Result<Option<Duration>> {
-        let before = follower.next;
+        if watch.has_failed {
+            // A reopened replica can be ahead of the position that it last reported.
+            follower.load_position().await?;
+        }
+        let (before, began) = (follower.next, Instant::now());
         let is_astray = |last: &Segment| follower.position.is_none_or(|at| at.timeline != last.to.timeline);
         let reviews = watch.reviewed.is_none_or(|at| at.elapsed() >= REVIEW)
             || follower.last.as_ref().is_none_or(is_astray);
@@ -325,6 +398,11 @@ impl Standby {
             watch.reviewed = Some(Instant::now());
         } else {
             follower.apply_segments(Timestamp::MAX, 1).await?;
+        }
+        if std::mem::take(&mut watch.has_failed) {
+            watch.quiet_since = Instant::now();
+        } else if began.elapsed() >= SLOW_POLL {
+            watch.quiet_since += began.elapsed();
         }
         if follower.next != before {
             watch.quiet_since = Instant::now();
@@ -359,6 +437,7 @@ impl Standby {
                 from: at,
                 to: at,
                 until: follower.until,
+                batches_end: None,
                 // Announce a longer lease in the segment that claims the log, so that other standbys give
                 // this node time to open its store.
                 lease_ms: lease.map(|lease| (lease + OPENING).as_millis() as u64),
@@ -373,7 +452,10 @@ impl Standby {
         // when its lease expires.
         tokio::time::sleep(left.unwrap_or_default()).await;
         // The old leader may have issued timestamps until its lease expired, so skip past them.
-        let passed = last.until.plus(Duration::from_millis(last.lease_ms.unwrap_or(0)));
+        let passed = last
+            .until
+            .max(follower.until)
+            .plus(Duration::from_millis(last.lease_ms.unwrap_or(0)));
         follower
             .reached(at, if last.writer == name { last.until } else { passed })
             .await?;
@@ -389,14 +471,15 @@ impl Standby {
 const OPENING: Duration = Duration::from_secs(30);
 
 /// Brings the replica up to the end of the log. Applies segments if they continue from the replica's
-/// position, and otherwise loads the newest base backup first.
+/// position. Otherwise, or if that repairs the replica, it loads the newest base backup first.
 async fn review(follower: &mut Follower) -> Result<()> {
     let (bases, last) = follower.archive.extent().await?;
     let (Some(newest), Some(last)) = (bases.last(), last) else {
         tracing::info!("standby: the log archive has no base backup yet");
         return Ok(());
     };
-    let at = follower.position;
+    let condition = follower.with(|replica| Ok(replica.condition())).await?;
+    let at = follower.position.filter(|_| !newest.repairs(condition));
     // Find the newest base backup whose log position the replica has already reached. Its manifest gives the
     // segment number to resume from.
     let passed = bases
@@ -413,6 +496,13 @@ async fn review(follower: &mut Follower) -> Result<()> {
         Ok(_) if follower.next <= last.number => format!("'{}' is missing", segment_path(follower.next)),
         applied => {
             applied?;
+            let condition = follower.with(|replica| Ok(replica.condition())).await?;
+            if let ReplicaCondition::DiffersAt(at) = condition
+                && !newest.repairs(condition)
+                && let Err(error) = follower.archive.report_difference(at).await
+            {
+                tracing::warn!(%error, "standby: cannot ask the leader for a new base backup");
+            }
             if follower.last.is_none() && follower.next == last.number + 1 {
                 // No segment follows the base backup yet, and the leader may never write one.
                 follower.last = Some(last);

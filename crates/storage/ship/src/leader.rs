@@ -6,8 +6,11 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use ilmenite_base::metrics::{IntGauge, gauge};
-use ilmenite_base::{RetryPolicy, clock, rng};
-use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore, LogOptions, LogPosition, StoreLog, log_directory};
+use ilmenite_base::{RetryPolicy, clock, disk, rng};
+use ilmenite_embedded::{
+    EmbeddedOptions, EmbeddedStore, LogOptions, LogPosition, LogRecords, MIN_DISK_STALL, ShippedLog,
+    StoreLog, log_directory,
+};
 use ilmenite_objstore::RetryEvent;
 use ilmenite_store::{Store, Timestamp};
 use tokio_util::sync::CancellationToken;
@@ -86,8 +89,8 @@ fn note(path: &Path, name: &str, text: String) -> Result<String> {
         std::fs::write(&new, &text)?;
         std::fs::File::open(&new)?.sync_all()?;
         std::fs::rename(new, directory.join(name))?;
-        std::fs::File::open(&directory)?.sync_all()?;
-        std::fs::File::open(path)?.sync_all()
+        disk::sync_directory(&directory)?;
+        disk::sync_directory(path)
     };
     write().map_err(|e| ilmenite_store::Error::Io(format!("{}: {e}", path.display())))?;
     Ok(text)
@@ -111,7 +114,10 @@ impl Leader {
         options.log = Some(LogOptions {
             sync: ship.sync,
             spool_bytes: ship.spool_bytes,
-            shipped: last.as_ref().map(|last| last.to),
+            shipped: last.as_ref().map(|last| ShippedLog {
+                end: last.to,
+                batches_end: last.batches_end.unwrap_or(last.to.offset),
+            }),
         });
         let directory = path.to_owned();
         let store = Arc::new(blocking(move || Ok(EmbeddedStore::open(directory, options)?)).await?);
@@ -204,17 +210,40 @@ impl Shipper {
         fenced.cancel();
     }
 
-    /// Ships segments until this leader is fenced.
+    /// Returns the duration of a write after which the leader stops renewing its lease.
+    fn stall_limit(&self) -> Duration {
+        self.options
+            .lease
+            .map_or(IDLE, |lease| lease / 2)
+            .max(MIN_DISK_STALL)
+    }
+
+    /// Ships segments until this leader is fenced. While its disk does not work, it ships only the remaining
+    /// records, so that the lease expires.
     async fn keep_shipping(&mut self) {
         let idle = self.options.lease.map_or(IDLE, |lease| lease / RENEWALS);
+        let mut is_renewing = true;
         loop {
             let since = self.began.map_or(idle, |began| began.elapsed());
-            let pause = self.options.interval.min(idle.saturating_sub(since));
+            let renewal = if is_renewing {
+                idle.saturating_sub(since)
+            } else {
+                idle
+            };
             // The timeout is not an error. Check for new records both when immediate shipping is requested
             // and when the pause ends.
-            let _ = tokio::time::timeout(pause, self.log.wanted()).await;
-            let is_due = self.progress.needs_segment.swap(false, Ordering::SeqCst)
-                || self.began.is_none_or(|began| began.elapsed() >= idle);
+            let _ = tokio::time::timeout(self.options.interval.min(renewal), self.log.wanted()).await;
+            let disk = self.log.check_disk(self.stall_limit());
+            if let Err(error) = &disk {
+                self.log.show(|shown| shown.error = Some(error.to_string()));
+                if is_renewing {
+                    tracing::error!(%error, "the store cannot commit; the lease on the log is no longer renewed");
+                }
+            }
+            is_renewing = disk.is_ok();
+            let is_due = is_renewing
+                && (self.progress.needs_segment.swap(false, Ordering::SeqCst)
+                    || self.began.is_none_or(|began| began.elapsed() >= idle));
             let mut more = is_due || self.log.shipped_to() != self.log.end();
             while more {
                 more = match self.ship().await {
@@ -235,13 +264,30 @@ impl Shipper {
         self.log.show(|shown| shown.error = Some(error.to_string()));
     }
 
+    /// Reads the next records, and returns whether the disk works.
+    async fn read(&self) -> Result<(LogRecords, bool)> {
+        let (log, limit) = (self.log.clone(), self.stall_limit());
+        if self.log.check_disk(limit).is_ok()
+            && let Ok(read) = tokio::time::timeout(limit, blocking(move || Ok(log.read()?))).await
+            && (read.is_ok() || self.log.check_disk(limit).is_ok())
+        {
+            return Ok((read?, true));
+        }
+        let log = self.log.clone();
+        Ok((blocking(move || Ok(log.read_remainder()?)).await?, false))
+    }
+
     /// Writes one segment and returns whether more records are waiting. Fails with `Fenced` if another store
     /// has taken over. After any other error, the segment counts as not written.
     async fn ship(&mut self) -> Result<bool> {
-        let (log, writer, epoch) = (self.log.clone(), self.writer.clone(), self.epoch);
+        let (records, is_disk_working) = self.read().await?;
+        let renews = is_disk_working || self.began.is_none();
+        if !renews && records.bytes.is_empty() {
+            return Ok(false);
+        }
+        let (writer, epoch) = (self.writer.clone(), self.epoch);
         let (number, lease) = (self.progress.next.load(Ordering::SeqCst), self.options.lease);
         let made = blocking(move || {
-            let records = log.read()?;
             let segment = Segment {
                 number,
                 epoch,
@@ -252,6 +298,7 @@ impl Shipper {
                     ..records.from
                 },
                 until: records.until,
+                batches_end: Some(records.batches_end),
                 lease_ms: lease.map(|lease| lease.as_millis() as u64),
             };
             let object = Archive::encode_segment(&segment, &records.bytes)?;
@@ -280,7 +327,7 @@ impl Shipper {
         }
         self.began = Some(began);
         self.progress.next.store(number + 1, Ordering::SeqCst);
-        if let Some(lease) = lease {
+        if let Some(lease) = lease.filter(|_| renews) {
             self.log.lease_until(began + lease);
         }
         self.log.show(|shown| shown.error = None);

@@ -1,6 +1,7 @@
 //! Tests log shipping with real stores, a local directory as the object store, and injected faults.
 
 mod gaps;
+mod repair;
 mod stalls;
 
 use std::collections::BTreeMap;
@@ -154,8 +155,8 @@ async fn shipped(leader: &Leader) {
     until("all is shipped", || lag() == Some(0)).await;
 }
 
-/// Applies a random operation: a commit, a staged transaction, an ingest, a range deletion or garbage
-/// collection.
+/// Applies a random operation: a commit, a staged transaction, an ingest that may be abandoned, a range
+/// deletion or garbage collection.
 async fn change(store: &EmbeddedStore, rng: &mut StdRng) {
     let mut writes = |count: usize| -> BTreeMap<_, _> {
         let write = |_| {
@@ -182,11 +183,18 @@ async fn change(store: &EmbeddedStore, rng: &mut StdRng) {
             }
         }
         2 => {
-            let (mut batch, value) = (KvBatch::new(), "v".repeat(rng.random_range(1..3000)));
-            (0..1000).for_each(|at| batch.push(format!("t3{at:04}").as_bytes(), value.as_bytes()));
+            let value = "v".repeat(rng.random_range(1..3000));
             let mut ingest = store.ingest(KeyRange::prefix(b"t3"), ts).await.unwrap();
-            ingest.write(&batch).await.unwrap();
-            ingest.finish().await.unwrap();
+            for keys in [0..500, 500..1000] {
+                let mut batch = KvBatch::new();
+                keys.for_each(|at| batch.push(format!("t3{at:04}").as_bytes(), value.as_bytes()));
+                ingest.write(&batch).await.unwrap();
+                // Wait so that the ingest spans several segments.
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+            if rng.random_bool(0.7) {
+                ingest.finish().await.unwrap();
+            }
         }
         3 => {
             let range = [KeyRange::prefix(b"t3"), KeyRange::new("t110", "t120")];

@@ -628,6 +628,12 @@ pub trait Store: Send + Sync + 'static {
         None
     }
 
+    /// Returns `false` if the engine runs in this process, and its disk has failed or does not respond. This
+    /// call never waits for the disk.
+    fn is_disk_working(&self) -> bool {
+        true
+    }
+
     /// Returns whether this process has exclusive access to the store. If so, every process that used the
     /// store earlier has stopped.
     fn exclusive(&self) -> bool {

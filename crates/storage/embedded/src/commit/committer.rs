@@ -15,6 +15,7 @@ use super::queue::QueuedRequest;
 use super::write::{CommitAt, VersionWrite, WriteRequest};
 use crate::change_feed::subscribers::CommittedKeys;
 use crate::core::Core;
+use crate::disk_health::RunningWrite;
 use crate::disk_space::WritePurpose;
 use crate::format;
 use crate::keyspaces::{DataSize, Keyspaces, VersionedKeyspace};
@@ -36,7 +37,9 @@ pub(crate) fn run(core: &Core) {
         if requests.is_empty() {
             return;
         }
+        let flushing = core.keyspaces.health.begin_write();
         core.memtable_limit.enforce(&core.keyspaces, &core.shutdown);
+        drop(flushing);
         write(core, requests);
     }
 }
@@ -61,6 +64,7 @@ pub(crate) fn write(core: &Core, requests: Vec<QueuedRequest>) {
 }
 
 fn process(core: &Core, requests: Vec<QueuedRequest>) {
+    let writing = core.keyspaces.health.begin_write();
     let mut requests = refuse_without_space(core, requests);
     let mut at = 0;
     while let Some(queued) = requests.get(at) {
@@ -76,7 +80,7 @@ fn process(core: &Core, requests: Vec<QueuedRequest>) {
     for request in requests {
         group.add(request);
     }
-    group.write();
+    group.write(writing);
 }
 
 /// Promotes the partitions that the request would make too large for the shared keyspace. This must precede
@@ -284,8 +288,9 @@ impl<'c> GroupCommitBatch<'c> {
         }
     }
 
-    /// Writes the batch, updates the range caches and the oracle, and notifies the callers.
-    fn write(mut self) {
+    /// Writes the batch, updates the range caches and the oracle, and notifies the callers. `writing` ends
+    /// before any wait for the log archive.
+    fn write(mut self, writing: RunningWrite<'_>) {
         let core = self.core;
         if !self.put_off.is_empty() {
             core.queue.put_back(self.put_off);
@@ -308,7 +313,8 @@ impl<'c> GroupCommitBatch<'c> {
         };
         let began = Instant::now();
         let batch = batch.durability(Some(mode));
-        let outcome = core.commit_batch(self.record, batch, |batch| apply(core, batch));
+        let outcome = core.commit_batch(self.record, batch, self.sync, |batch| apply(core, batch));
+        drop(writing);
         METRICS
             .commit_batch_seconds
             .observe(began.elapsed().as_secs_f64());
@@ -433,16 +439,7 @@ fn apply(core: &Core, batch: OwnedWriteBatch) -> Result<()> {
         kind,
         Error::Io("injected before the batch was written".into())
     )));
-    batch.commit().map_err(|e| match e {
-        // If an earlier write failed, fjall rejects this batch as `Poisoned` before writing any of it, so the
-        // commit has definitely failed.
-        fjall::Error::Poisoned => core.keyspaces.map_error(e),
-        e => {
-            let e = core.keyspaces.map_error(e);
-            tracing::error!(error = %e, "writing a batch of commits failed");
-            Error::Undetermined(e.to_string())
-        }
-    })?;
+    core.keyspaces.commit(batch)?;
     fail::fail_point!("embedded::commit::after", |_| Err(Error::Undetermined(
         "injected after the batch was written".into()
     )));

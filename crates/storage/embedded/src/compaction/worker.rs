@@ -2,7 +2,6 @@
 //! reclaims disk space, which can take long on a large keyspace and must not delay the others.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
@@ -12,6 +11,7 @@ use fjall::{Database, Keyspace};
 
 use super::filter::interruptible;
 use super::{CompactionScheduler, SstWriterGuard, Tree};
+use crate::disk_health::DiskHealth;
 use crate::disk_space::{self, WritePurpose};
 use crate::error::map_error;
 use crate::keyspaces::DataSize;
@@ -45,7 +45,7 @@ pub(crate) struct CompactionThreads {
 struct Worker {
     scheduler: Arc<CompactionScheduler>,
     db: Database,
-    path: Arc<Path>,
+    health: Arc<DiskHealth>,
     reserve_bytes: u64,
 }
 
@@ -53,13 +53,13 @@ impl CompactionThreads {
     pub(crate) fn start(
         scheduler: &Arc<CompactionScheduler>,
         db: &Database,
-        path: &Arc<Path>,
+        health: &Arc<DiskHealth>,
         reserve_bytes: u64,
     ) -> Result<Self> {
         let worker = Worker {
             scheduler: scheduler.clone(),
             db: db.clone(),
-            path: path.clone(),
+            health: health.clone(),
             reserve_bytes,
         };
         let mut started = CompactionThreads {
@@ -98,7 +98,7 @@ impl Worker {
     /// Repeats `round` until the scheduler is stopped. It pauses after a round that returns `false`.
     fn run(&self, round: fn(&Worker) -> bool) {
         loop {
-            let is_busy = round(self);
+            let is_busy = self.health.check().is_ok() && round(self);
             let mut state = self.scheduler.state.lock();
             if !is_busy && !state.is_stopped {
                 self.scheduler.wake.wait_for(&mut state, POLL);
@@ -169,6 +169,7 @@ impl Worker {
         writer: SstWriterGuard,
         merge: fn(&Database, &Keyspace) -> fjall::Result<()>,
     ) -> Result<()> {
+        self.health.check()?;
         let (worker, checked) = (self.clone(), tree.clone());
         let check = Box::new(move || worker.check(&checked));
         let merge = AssertUnwindSafe(|| merge(&self.db, &tree.keyspace));
@@ -181,6 +182,9 @@ impl Worker {
             Err(Error::Cancelled) => {}
             Err(error) => {
                 tracing::error!(%error, "a compaction failed; other keyspaces are not affected");
+                if matches!(error, Error::Io(_) | Error::DiskFull(_)) {
+                    self.health.examine_manifest(&tree.keyspace, error);
+                }
                 if matches!(error, Error::Damaged { .. } | Error::Io(_)) {
                     self.scheduler.damage.suspect(&tree.keyspace);
                 }
@@ -199,7 +203,7 @@ impl Worker {
             return Err(Error::Cancelled);
         }
         drop(state);
-        disk_space::check(&self.path, self.reserve_bytes, WritePurpose::System)
+        disk_space::check(&self.health.path, self.reserve_bytes, WritePurpose::System)
     }
 
     fn delete_orphans(&self, tree: &Tree) {
@@ -266,7 +270,7 @@ impl Worker {
     fn reclaim(&self, tree: &Arc<Tree>, live_bytes: u64) -> Result<bool> {
         let keyspace = &tree.keyspace;
         let needed_bytes = live_bytes + hidden_api::memtable_bytes(keyspace);
-        if disk_space::free_bytes(&self.path)? < needed_bytes {
+        if disk_space::free_bytes(&self.health.path)? < needed_bytes {
             return Ok(false);
         }
         let mut state = tree.state.lock();
@@ -276,7 +280,7 @@ impl Worker {
         state.is_merging_all = true;
         let writer = SstWriterGuard::new(tree, &mut state);
         drop(state);
-        let map_err = |e| map_error(&self.path, e);
+        let map_err = |e| map_error(&self.health.path, e);
         // `persist` is called only because it fails after a failed write, when memtables are not flushed.
         let check_flushes = || self.db.persist(fjall::PersistMode::Buffer).map_err(map_err);
         check_flushes()?;

@@ -94,6 +94,7 @@ pub(super) fn open_partitions(
 /// Opens the keyspaces for two-phase commit if they exist. If `wanted` is set, missing keyspaces are created.
 pub(super) fn open_two_phase(
     db: &Database,
+    path: &Path,
     meta: &Keyspace,
     wanted: bool,
 ) -> fjall::Result<Option<TwoPhaseKeyspaces>> {
@@ -105,6 +106,7 @@ pub(super) fn open_two_phase(
         let keyspace = db.keyspace(name, merges::keyspace_options)?;
         let row = registered_key(name);
         if !meta.contains_key(&row)? {
+            layout::sync_new_keyspaces(path)?;
             meta.insert(row, [])?;
         }
         Ok(keyspace)

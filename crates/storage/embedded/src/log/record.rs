@@ -1,15 +1,22 @@
 //! The record format of the replication log. Integers are little-endian. The first byte of the body selects
-//! one of four record types: a write batch, sorted entries from an ingest or base backup, a range deletion,
-//! or the limits for garbage collection.
+//! the record type.
 //!
 //! ```text
 //! record  := length u32, checksum u32 (the low half of xxh3_64 of the body), body
-//! body    := 1, timestamp u64, (keyspace, key, 0 | 1 value)*        a batch: 0 removes
-//!          | 2, stream u64, keyspace, (key, value)*                 entries in their order, of an ingest or a base
-//!          | 3, start, end                                          a range is deleted
-//!          | 4, safe point u64, oldest status u64                   what garbage collection may remove
-//! keyspace, key, value, start, end := length (LEB128), bytes
+//! body    := 1, timestamp u64, (keyspace, key, 0 | 1 value)*   a batch: 0 removes
+//!          | 2, stream u64, keyspace, (key, value)*            sorted entries of a base backup
+//!          | 3, start, end                                     a range is deleted
+//!          | 4, safe point u64, oldest status u64              what garbage collection may remove
+//!          | 5, stream u64, keyspace, (key, value)*            sorted entries of an ingest
+//!          | 6, stream u64                                     the ingest takes effect
+//!          | 7, stream u64                                     the ingest is abandoned
+//!          | 8                                                 a restart abandons all running ingests
+//!          | 9, keyspace, start                                the state that the next checksum describes
+//!          | 10, end, sum                                      the checksum of the range from that start
+//! keyspace, key, value, start, end, sum := length (LEB128), bytes
 //! ```
+//!
+//! Format 1 of the shipped log has only types 1 to 4, and uses type 2 for ingests too.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -20,6 +27,12 @@ const BATCH: u8 = 1;
 const ENTRIES: u8 = 2;
 const DELETE_RANGE: u8 = 3;
 const SAFE_POINT: u8 = 4;
+const INGEST_ENTRIES: u8 = 5;
+const PUBLISH: u8 = 6;
+const ABANDON: u8 = 7;
+const RESTART: u8 = 8;
+const SNAPSHOT: u8 = 9;
+const CHECKSUM: u8 = 10;
 
 /// A builder for one log record.
 pub(crate) struct LogRecordBuilder(Vec<u8>);
@@ -42,6 +55,37 @@ impl LogRecordBuilder {
     pub(crate) fn entries(stream: u64, keyspace: &str) -> Self {
         let mut record = LogRecordBuilder::of(ENTRIES, Some(stream));
         record.put(keyspace.as_bytes());
+        record
+    }
+
+    /// Starts a record like `entries`, whose entries take effect only at the stream's `publish` record.
+    pub(crate) fn ingest_entries(stream: u64, keyspace: &str) -> Self {
+        let mut record = LogRecordBuilder::of(INGEST_ENTRIES, Some(stream));
+        record.put(keyspace.as_bytes());
+        record
+    }
+
+    pub(crate) fn publish(stream: u64) -> Self {
+        LogRecordBuilder::of(PUBLISH, Some(stream))
+    }
+
+    pub(crate) fn abandon(stream: u64) -> Self {
+        LogRecordBuilder::of(ABANDON, Some(stream))
+    }
+
+    pub(crate) fn restart() -> Self {
+        LogRecordBuilder::of(RESTART, None)
+    }
+
+    pub(crate) fn snapshot(keyspace: &str, start: &[u8]) -> Self {
+        let mut record = LogRecordBuilder::of(SNAPSHOT, None);
+        record.entry(keyspace.as_bytes(), start);
+        record
+    }
+
+    pub(crate) fn checksum(end: &[u8], sum: u128) -> Self {
+        let mut record = LogRecordBuilder::of(CHECKSUM, None);
+        record.entry(end, &sum.to_le_bytes());
         record
     }
 
@@ -97,16 +141,31 @@ impl LogRecordBuilder {
 /// A decoded log record.
 pub(crate) enum Record<'a> {
     Batch(Timestamp, RecordFields<'a>),
-    Entries {
-        stream: u64,
+    Entries(StreamEntries<'a>),
+    IngestEntries(StreamEntries<'a>),
+    Publish(u64),
+    /// The end of one ingest, or of all running ingests if there is no stream id.
+    Abandon(Option<u64>),
+    Snapshot {
         keyspace: &'a [u8],
-        entries: RecordFields<'a>,
+        start: &'a [u8],
+    },
+    Checksum {
+        end: &'a [u8],
+        sum: u128,
     },
     DeleteRange(KeyRange),
     SafePoint {
         safe_point: Timestamp,
         oldest_status: Timestamp,
     },
+}
+
+/// A part of the sorted entries of a base backup or an ingest.
+pub(crate) struct StreamEntries<'a> {
+    pub stream: u64,
+    pub keyspace: &'a [u8],
+    pub entries: RecordFields<'a>,
 }
 
 /// Returns the total length of the record at the start of `bytes`, or `None` if its length field is
@@ -127,10 +186,18 @@ impl<'a> Record<'a> {
         let mut fields = RecordFields(body);
         let record = match fields.byte()? {
             BATCH => Record::Batch(Timestamp(fields.number()?), fields),
-            ENTRIES => Record::Entries {
-                stream: fields.number()?,
-                keyspace: fields.bytes()?,
-                entries: fields,
+            ENTRIES => Record::Entries(fields.stream_entries()?),
+            INGEST_ENTRIES => Record::IngestEntries(fields.stream_entries()?),
+            PUBLISH => Record::Publish(fields.number()?),
+            ABANDON => Record::Abandon(Some(fields.number()?)),
+            RESTART => Record::Abandon(None),
+            SNAPSHOT => {
+                let (keyspace, start) = fields.entry()?;
+                Record::Snapshot { keyspace, start }
+            }
+            CHECKSUM => Record::Checksum {
+                end: fields.bytes()?,
+                sum: u128::from_le_bytes(fields.bytes()?.try_into().ok()?),
             },
             DELETE_RANGE => {
                 let (start, end) = fields.entry()?;
@@ -170,6 +237,14 @@ impl<'a> RecordFields<'a> {
 
     pub(crate) fn entry(&mut self) -> Option<(&'a [u8], &'a [u8])> {
         Some((self.bytes()?, self.bytes()?))
+    }
+
+    fn stream_entries(mut self) -> Option<StreamEntries<'a>> {
+        Some(StreamEntries {
+            stream: self.number()?,
+            keyspace: self.bytes()?,
+            entries: self,
+        })
     }
 
     fn byte(&mut self) -> Option<u8> {

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use fjall::{Keyspace, OwnedWriteBatch, PersistMode};
 
-use super::record::{Record, RecordFields};
+use super::checksum::RangeSnapshot;
+use super::held_ingests::HeldIngests;
+use super::record::{Record, RecordFields, StreamEntries};
 use super::{LogPosition, is_replica};
 use crate::change_feed::records;
 use crate::core::Core;
@@ -16,7 +18,8 @@ use crate::delete_range::delete_range;
 use crate::disk_space::WritePurpose;
 use crate::keyspaces::{DataSize, VersionedKeyspace, prefix_of};
 use crate::options::EmbeddedOptions;
-use crate::{directory_format, meta, open, staged, twophase};
+use crate::{directory_format, meta, open, replacement, staged, twophase};
+use ilmenite_fjall_internals::map_io;
 use ilmenite_fjall_internals::sst_writer::SstWriter;
 use ilmenite_store::{Error, KeyRange, Result, Timestamp};
 
@@ -31,10 +34,50 @@ pub struct Replica {
     /// The primary's latest GC safe point, and the start timestamp of the oldest transaction whose status the
     /// primary still needs. `None` means that the replica has already collected garbage up to them.
     garbage: Option<(Timestamp, Timestamp)>,
+    condition: ReplicaCondition,
+    held: HeldIngests,
+    /// The files of the ingests that have ended in the records since `position`.
+    ended: Vec<PathBuf>,
+    /// Whether no record after `position` has been applied. After a crash, that is not known.
+    is_at_position: bool,
+    /// The range that the primary's next checksum describes, and the name of its partition.
+    checked: Option<(RangeSnapshot, String)>,
+}
+
+/// What is known about a replica's equality with its primary.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReplicaCondition {
+    /// It may have applied a log of format 1, which includes abandoned ingests.
+    Suspect,
+    Sound,
+    /// The checksum record that ends at this position did not match.
+    DiffersAt(LogPosition),
+}
+
+impl ReplicaCondition {
+    fn encode(self) -> Vec<u8> {
+        match self {
+            ReplicaCondition::Suspect => Vec::new(),
+            ReplicaCondition::Sound => vec![1],
+            ReplicaCondition::DiffersAt(position) => position.encode().to_vec(),
+        }
+    }
+
+    fn decode(row: &[u8]) -> Self {
+        match row {
+            [1] => ReplicaCondition::Sound,
+            _ => LogPosition::decode(row).map_or(ReplicaCondition::Suspect, ReplicaCondition::DiffersAt),
+        }
+    }
 }
 
 /// The keyspace name and the buffered entries of each ingest or base backup stream, by stream id.
 type Streams<'a> = BTreeMap<u64, (&'a [u8], Vec<RecordFields<'a>>)>;
+
+fn add_to<'a>(streams: &mut Streams<'a>, part: StreamEntries<'a>) {
+    let (_, all) = streams.entry(part.stream).or_insert((part.keyspace, Vec::new()));
+    all.push(part.entries);
+}
 
 /// The keyspace that a record names.
 enum Target {
@@ -76,6 +119,11 @@ impl Replica {
             core,
             position: None,
             garbage: None,
+            condition: ReplicaCondition::Suspect,
+            held: HeldIngests::new(path),
+            ended: Vec::new(),
+            is_at_position: false,
+            checked: None,
         };
         let keyspaces = &replica.core.keyspaces;
         let map_err = |e| keyspaces.map_error(e);
@@ -90,6 +138,8 @@ impl Replica {
             keyspaces.meta.insert(meta::REPLICA, []).map_err(map_err)?;
             keyspaces.meta.remove(meta::LOG_POSITION).map_err(map_err)?;
         }
+        let row = keyspaces.meta.get(meta::REPLICA).map_err(map_err)?;
+        replica.condition = ReplicaCondition::decode(row.as_deref().unwrap_or_default());
         replica.position = LogPosition::stored(&replica.core.keyspaces)?;
         Ok(replica)
     }
@@ -99,11 +149,41 @@ impl Replica {
         self.position
     }
 
+    pub fn condition(&self) -> ReplicaCondition {
+        self.condition
+    }
+
+    /// Sets the condition, which becomes durable with the next position.
+    pub fn set_condition(&mut self, condition: ReplicaCondition) -> Result<()> {
+        let keyspaces = &self.core.keyspaces;
+        let stored = keyspaces.meta.insert(meta::REPLICA, condition.encode());
+        stored.map_err(|e| keyspaces.map_error(e))?;
+        self.condition = condition;
+        Ok(())
+    }
+
+    /// Returns whether a write has failed, so that the replica must be opened again.
+    pub fn has_failed(&self) -> bool {
+        self.core.keyspaces.health.check().is_err()
+    }
+
+    /// Returns an unused path for a replica that is to replace this one.
+    pub fn begin_replacement(&self) -> Result<PathBuf> {
+        replacement::begin(&self.core.path).map_err(|e| map_io(&self.core.path, &e))
+    }
+
+    /// Closes this replica, and lets the closed replica at the path from `begin_replacement` take its place
+    /// when the directory is opened again.
+    pub fn complete_replacement(self) -> Result<()> {
+        replacement::complete(&self.core.path).map_err(|e| map_io(&self.core.path, &e))?;
+        self.held.clear()
+    }
+
     /// Deletes all data, in preparation for applying a base backup.
     pub fn clear(&mut self) -> Result<()> {
         let keyspaces = &self.core.keyspaces;
         let map_err = |e| keyspaces.map_error(e);
-        (self.position, self.garbage) = (None, None);
+        (self.position, self.garbage, self.checked) = (None, None, None);
         let mut batch = keyspaces.db.batch();
         for key in [meta::LOG_POSITION, meta::GC_SAFE_POINT, meta::GC_GOAL] {
             batch.remove(&keyspaces.meta, key);
@@ -119,6 +199,7 @@ impl Replica {
         }
         let batch = batch.durability(Some(PersistMode::SyncData));
         batch.commit().map_err(map_err)?;
+        self.held.clear()?;
         delete_range(&self.core, &KeyRange::default())
     }
 
@@ -126,20 +207,40 @@ impl Replica {
     /// than `until`. Returns the number of bytes applied. Applying the same records again changes nothing.
     pub fn apply(&mut self, records: &[u8], until: Timestamp) -> Result<usize> {
         self.core.check_space(WritePurpose::Data)?;
-        let mut streams = Streams::new();
+        let offset = self.position.map_or(0, |position| position.offset);
+        let can_compare = std::mem::take(&mut self.is_at_position);
+        self.ended.clear();
+        let (mut streams, mut running) = (Streams::new(), BTreeMap::<u64, Vec<&[u8]>>::new());
         let (mut rest, mut applied) = (records, 0);
         while !rest.is_empty() {
-            match Record::take(&mut rest).ok_or_else(|| self.damaged())? {
+            let record = Record::take(&mut rest).ok_or_else(|| self.damaged())?;
+            let record_end = records.len() - rest.len();
+            match record {
                 Record::Batch(ts, _) if ts > until => break,
                 Record::Batch(ts, writes) => self.write(ts, writes)?,
-                Record::Entries {
-                    stream,
-                    keyspace,
-                    entries,
-                } => {
-                    let (_, all) = streams.entry(stream).or_insert((keyspace, Vec::new()));
-                    all.push(entries);
+                Record::Entries(part) => add_to(&mut streams, part),
+                Record::IngestEntries(part) => {
+                    running
+                        .entry(part.stream)
+                        .or_default()
+                        .push(&records[applied..record_end]);
                 }
+                Record::Publish(stream) => {
+                    for file in self.held.files(Some(stream), offset)? {
+                        self.publish(&[&std::fs::read(&file).map_err(|e| map_io(&file, &e))?])?;
+                        self.ended.push(file);
+                    }
+                    self.publish(&running.remove(&stream).unwrap_or_default())?;
+                }
+                Record::Abandon(stream) => {
+                    self.ended.extend(self.held.files(stream, offset)?);
+                    running.retain(|id, _| stream.is_some_and(|stream| stream != *id));
+                }
+                Record::Snapshot { keyspace, start } => {
+                    self.ingest(std::mem::take(&mut streams))?;
+                    self.checked = can_compare.then(|| self.snapshot(keyspace, start)).transpose()?;
+                }
+                Record::Checksum { end, sum } => self.compare(end, sum, offset + record_end as u64)?,
                 Record::DeleteRange(range) => {
                     self.ingest(std::mem::take(&mut streams))?;
                     delete_range(&self.core, &range)?;
@@ -149,10 +250,62 @@ impl Replica {
                     oldest_status,
                 } => self.garbage = Some((safe_point, oldest_status)),
             }
-            applied = records.len() - rest.len();
+            applied = record_end;
         }
         self.ingest(streams)?;
+        for (stream, records) in running {
+            self.held.store(stream, offset, &records)?;
+        }
         Ok(applied)
+    }
+
+    /// Applies runs of consecutive `IngestEntries` records of one ingest.
+    fn publish(&self, runs: &[&[u8]]) -> Result<()> {
+        let mut streams = Streams::new();
+        for mut rest in runs.iter().copied() {
+            while !rest.is_empty() {
+                let Some(Record::IngestEntries(part)) = Record::take(&mut rest) else {
+                    return Err(self.damaged());
+                };
+                add_to(&mut streams, part);
+            }
+        }
+        self.ingest(streams)
+    }
+
+    fn snapshot(&self, name: &[u8], start: &[u8]) -> Result<(RangeSnapshot, String)> {
+        let (keyspaces, prefix) = (
+            &self.core.keyspaces,
+            prefix_of(name).ok_or_else(|| self.damaged())?,
+        );
+        staged::load(keyspaces, self.core.gc.safe_point())?;
+        Ok((
+            RangeSnapshot::new(keyspaces, &prefix, start),
+            String::from_utf8_lossy(name).into_owned(),
+        ))
+    }
+
+    /// Compares the latest snapshot with the primary's checksum, whose record ends at `offset`.
+    fn compare(&mut self, end: &[u8], expected: u128, offset: u64) -> Result<()> {
+        let Some(((snapshot, keyspace), position)) = self.checked.take().zip(self.position) else {
+            return Ok(());
+        };
+        let mut unlimited_bytes = u64::MAX;
+        let cause = match snapshot.sum(&self.core.keyspaces, end, &mut unlimited_bytes) {
+            Ok((sum, _)) if sum == expected => return Ok(()),
+            Ok(_) => "the checksums differ".to_owned(),
+            Err(error @ Error::Damaged { .. }) => error.to_string(),
+            Err(error) => return Err(error),
+        };
+        if matches!(self.condition, ReplicaCondition::DiffersAt(_)) {
+            return Ok(());
+        }
+        tracing::error!(
+            keyspace,
+            cause,
+            "the data from the archived log differs from the leader's"
+        );
+        self.set_condition(ReplicaCondition::DiffersAt(LogPosition { offset, ..position }))
     }
 
     /// Durably records that all records before `position` are applied and that the primary's clock has
@@ -163,8 +316,11 @@ impl Replica {
         let mut batch = keyspaces.db.batch();
         batch.insert(&keyspaces.meta, meta::LOG_POSITION, position.encode());
         let batch = batch.durability(Some(PersistMode::SyncData));
-        batch.commit().map_err(|e| keyspaces.map_error(e))?;
-        self.position = Some(position);
+        keyspaces.commit(batch)?;
+        (self.position, self.is_at_position) = (Some(position), true);
+        for file in self.ended.drain(..) {
+            replacement::remove(&file).map_err(|e| map_io(&file, &e))?;
+        }
         Ok(())
     }
 
@@ -227,7 +383,8 @@ impl Replica {
                 // The entries may supersede older versions.
                 keyspace.garbage.add(1, Timestamp::ZERO);
                 if size.bytes >= TABLE_BYTES && !keyspace.is_shared() {
-                    self.write_ssts(&keyspace.inner, entries).map_err(map_err)?;
+                    let written = self.write_ssts(&keyspace.inner, entries);
+                    written.map_err(|e| keyspaces.map_manifest_error(&keyspace.inner, e))?;
                     continue;
                 }
             }
@@ -282,6 +439,7 @@ impl Replica {
 
 impl Drop for Replica {
     fn drop(&mut self) {
+        self.checked = None;
         if let Err(e) = open::close(&self.core) {
             tracing::error!(error = %e, "closing the replica failed");
         }

@@ -2,12 +2,15 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+use fjall::PersistMode;
 
 use super::record::Record;
 use super::{BaseBackupReader, Log, LogPosition, RECORDS_BYTES};
 use crate::core::Core;
 use crate::store::EmbeddedStore;
+use ilmenite_fjall_internals::map_io;
 use ilmenite_store::{LogShippingStatus, Result, Timestamp};
 
 /// A run of consecutive log records.
@@ -17,6 +20,8 @@ pub struct LogRecords {
     /// A timestamp up to which all commits are contained in these records or earlier ones. Zero means that
     /// the records give no such guarantee.
     pub until: Timestamp,
+    /// The value of `ShippedLog::batches_end` once these records are shipped.
+    pub batches_end: u64,
     /// Whether more records are already available.
     pub more: bool,
 }
@@ -69,44 +74,81 @@ impl StoreLog {
         self.log.state.lock().end
     }
 
-    /// Reads the next unshipped records, if there are any. This call blocks.
+    /// Returns `Unavailable` if the store's disk has failed, or has not completed a write for `limit`.
+    pub fn check_disk(&self, limit: Duration) -> Result<()> {
+        self.log.health.check_responsive(limit)
+    }
+
+    /// Reads the next unshipped records, if there are any. It first syncs their changes, because a store that
+    /// lost them in a power failure could not continue the archived log. This call blocks.
     pub fn read(&self) -> Result<LogRecords> {
+        let _writing = self.log.health.begin_write();
         loop {
             // Take the timestamp first, so that every commit up to it is already in the log.
             let now = self.core.oracle.timestamp()?;
-            let (place, from, end) = {
-                let state = self.log.state.lock();
-                let (offset, end) = (state.shipped, state.end);
-                (
-                    state.spool.place(offset),
-                    LogPosition { offset, ..end },
-                    end.offset,
-                )
-            };
-            let read = match place.filter(|_| from.offset < end) {
-                Some(place) => place.read(RECORDS_BYTES, end.min(place.file_end) - from.offset),
-                None => Ok(Vec::new()),
-            };
-            let checked = read.and_then(|bytes| Ok((last_batch(&bytes)?, bytes)));
-            match checked {
-                Ok((last, bytes)) => {
-                    let more = from.offset + (bytes.len() as u64) < end;
-                    return Ok(LogRecords {
-                        from,
-                        bytes,
-                        until: if more { last } else { now.max(last) },
-                        more,
-                    });
-                }
+            match self.read_spool(now) {
+                Ok(records) => return self.sync(&records).map(|()| records),
                 // Discard the unreadable spool files and restart the log on a new timeline. The spool is then
                 // empty, so the next iteration cannot fail in the same way.
                 Err(error) => {
                     let _order = self.log.order.lock();
+                    self.log.health.check()?;
                     self.log
                         .start_new_timeline(&format!("cannot read the log spool files: {error}"));
                 }
             }
         }
+    }
+
+    /// Reads the next unshipped records without writing to the disk, which has failed. This call blocks.
+    pub fn read_remainder(&self) -> Result<LogRecords> {
+        self.read_spool(Timestamp::ZERO)
+            .map_err(|e| map_io(&self.log.directory, &e))
+    }
+
+    fn read_spool(&self, now: Timestamp) -> std::io::Result<LogRecords> {
+        let (place, from, end, applied) = {
+            let state = self.log.state.lock();
+            let (offset, end) = (state.shipped, state.end);
+            (
+                state.spool.place(offset),
+                LogPosition { offset, ..end },
+                end.offset,
+                state.applied,
+            )
+        };
+        let bytes = match place.filter(|_| from.offset < end) {
+            Some(place) => place.read(RECORDS_BYTES, end.min(place.file_end) - from.offset)?,
+            None => Vec::new(),
+        };
+        let (last, to) = (last_batch(&bytes)?, from.offset + bytes.len() as u64);
+        Ok(LogRecords {
+            from,
+            bytes,
+            until: if to < end { last } else { now.max(last) },
+            batches_end: applied.min(to),
+            more: to < end,
+        })
+    }
+
+    fn sync(&self, records: &LogRecords) -> Result<()> {
+        let (end, synced) = {
+            let state = self.log.state.lock();
+            (state.end, state.synced)
+        };
+        if !self.core.options.sync || synced >= records.from.offset + records.bytes.len() as u64 {
+            return Ok(());
+        }
+        let keyspaces = &self.core.keyspaces;
+        keyspaces
+            .db
+            .persist(PersistMode::SyncData)
+            .map_err(|e| keyspaces.map_error(e))?;
+        let mut state = self.log.state.lock();
+        if state.end.timeline == end.timeline {
+            state.synced = state.synced.max(end.offset);
+        }
+        Ok(())
     }
 
     /// Records that the log is shipped up to `end`, including all commits up to `until`, and deletes spool
@@ -140,11 +182,12 @@ impl StoreLog {
         }
     }
 
-    /// Starts a base backup of the store's current state. Returns `None` while an ingest is running. This
-    /// call blocks.
+    /// Starts a base backup of the store's current state. Returns `None` while an ingest is running, and
+    /// after a disk failure. This call blocks.
     pub fn base(&self) -> Option<BaseBackupReader> {
         let ingests = self.log.order.lock();
-        (*ingests == 0).then(|| BaseBackupReader::of(&self.core, self.end()))
+        (*ingests == 0 && self.log.health.check().is_ok())
+            .then(|| BaseBackupReader::of(&self.core, self.end()))
     }
 
     /// Records the timeline (a stretch of the log without gaps) for which a base backup has been shipped.

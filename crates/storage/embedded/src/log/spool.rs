@@ -60,16 +60,19 @@ impl Spool {
         if place.file.metadata()?.len() < place.at {
             return Ok(None);
         }
-        // Examine the records after the last applied batch. Keep records other than write batches, because
-        // their changes were made before they were logged and they may have been shipped. Truncate the file
-        // at the first write batch, because that batch was never applied.
+        // Examine the records after the last applied batch. Truncate the file at the first record that
+        // belongs to a batch, because that batch was never applied. Keep the records before it, because they
+        // may have been shipped.
+        let stays = |record: Record<'_>| !matches!(record, Record::Batch(..) | Record::Publish(_));
         while let Some(place) = spool.place(end) {
             match place.read(1, place.file.metadata()?.len() - place.at) {
-                Ok(bytes) if !matches!(Record::take(&mut &bytes[..]), None | Some(Record::Batch(..))) => {
+                Ok(bytes) if Record::take(&mut &bytes[..]).is_some_and(stays) => {
                     end += bytes.len() as u64;
                 }
                 _ => {
+                    // The sync keeps a machine crash from bringing the record back in place of a later one.
                     place.file.set_len(place.at)?;
+                    place.file.sync_all()?;
                     break;
                 }
             }

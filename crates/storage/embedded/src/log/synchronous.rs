@@ -12,6 +12,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 use super::Log;
+use crate::disk_health::MIN_DISK_STALL;
 use crate::shutdown::Shutdown;
 use ilmenite_store::{Error, Result, Timestamp};
 
@@ -90,9 +91,14 @@ impl Log {
     }
 
     fn stall_error(&self) -> Error {
-        Error::Unavailable(format!(
-            "commits are waiting for synchronous log shipping; {}",
-            self.archive_failure()
-        ))
+        self.health
+            .check_responsive(MIN_DISK_STALL)
+            .err()
+            .unwrap_or_else(|| {
+                Error::Unavailable(format!(
+                    "commits are waiting for synchronous log shipping; {}",
+                    self.shipping_failure()
+                ))
+            })
     }
 }

@@ -104,9 +104,7 @@ pub(super) fn write_at_open(core: &Core, ts: Timestamp, txn: Timestamp, partitio
     }
     let mut batch = keyspaces.db.batch().durability(Some(PersistMode::SyncData));
     batch.insert(&keyspaces.meta, key, row);
-    core.commit_batch(record, batch, |batch| {
-        batch.commit().map_err(|e| keyspaces.map_error(e))
-    })
+    core.commit_batch(record, batch, true, |batch| keyspaces.commit(batch))
 }
 
 /// A guard for the in-progress commit of a transaction that stored some of its writes in advance.

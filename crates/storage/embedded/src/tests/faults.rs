@@ -318,6 +318,38 @@ async fn journal_corruption_is_distinguished_from_a_torn_last_write() {
     );
 }
 
+#[tokio::test]
+async fn torn_commit_is_discarded_whichever_page_is_missing() {
+    let dir = tempfile::tempdir().unwrap();
+    let s = open(&dir);
+    write(&s, &[("a", Some("acknowledged"))]).await;
+    let used = |journal: &[u8]| journal[..1 << 20].iter().rposition(|&b| b != 0).unwrap() + 1;
+    let live = fjall_control::journal_path(&s.core.path, 0);
+    let start = used(&std::fs::read(&live).unwrap());
+    write(&s, &[("b", Some(&noise(12_000)))]).await;
+    let mut journal = std::fs::read(&live).unwrap();
+    journal.truncate(used(&journal));
+    for page in start / 4096..journal.len().div_ceil(4096) {
+        let crashed = dir.path().join(format!("crashed-{page}"));
+        copy(&s.core.path, &crashed);
+        watermark::set_watermark(&crashed, 1);
+        let mut torn = journal.clone();
+        torn[start.max(page * 4096)..journal.len().min((page + 1) * 4096)].fill(0);
+        std::fs::write(fjall_control::journal_path(&crashed, 0), torn).unwrap();
+        let reopened = EmbeddedStore::open(crashed, test_options()).unwrap();
+        assert_eq!(get_now(&reopened, "a").await.unwrap(), Some(b("acknowledged")));
+        assert_eq!(get_now(&reopened, "b").await.unwrap(), None, "page {page}");
+    }
+}
+
+#[tokio::test]
+async fn outdated_watermark_never_deletes_commits() {
+    let dir = tempfile::tempdir().unwrap();
+    write(&open(&dir), &[("a", Some("1"))]).await;
+    watermark::set_watermark(&dir.path().join("db"), 0);
+    assert_eq!(get_now(&open(&dir), "a").await.unwrap(), Some(b("1")));
+}
+
 /// With too little free space, writes are rejected before they start, so no write is partial. Writes succeed
 /// again once space is available.
 #[tokio::test]

@@ -69,6 +69,7 @@ async fn checks_reach_every_old_segment_in_rotation() {
         first_segment: first,
         parts: 0,
         bytes: 0,
+        has_ingest_outcomes: true,
     }];
     let mut check = ArchiveCheck::new();
     assert!(!check.run(&archive, &bases, next).await.unwrap());
