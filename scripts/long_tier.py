@@ -51,6 +51,9 @@ SLICES = [
     Slice("jobs", modules("change_kinds", "empty_table_index", "interrupt", "jobs", "kill", "online", "partitioning")),
     Slice("cluster-jobs", modules("cluster::(?!isolation|large_|pushdown)", "outages")),
     Slice("cluster-sql", modules("cluster")),
+    Slice("power-failures", modules("disk_faults::power_")),
+    Slice("failed-syncs", modules("disk_faults::any_failed_sync")),
+    Slice("disk-faults", modules("disk_faults")),
     Slice("recovery", modules("backup", "import", "point_in_time", "shipping", "upgrade")),
     Slice("replication", modules("replication", "oracle::.*(chain|replicate)")),
     Slice(

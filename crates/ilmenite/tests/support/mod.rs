@@ -12,6 +12,7 @@ pub(crate) mod hold;
 pub(crate) mod http;
 pub(crate) mod job;
 pub(crate) mod load;
+pub(crate) mod minio;
 pub(crate) mod raw_client;
 pub(crate) mod replication;
 pub(crate) mod s3;
@@ -277,12 +278,19 @@ impl Server {
     /// Waits until the process accepts connections. `begin` is the log offset at which the process was
     /// started.
     pub(crate) async fn ready(&mut self, begin: u64) {
+        if let Err(status) = self.try_ready(begin).await {
+            panic!("the server ended with {status}");
+        }
+    }
+
+    /// Waits like `ready`, but returns the exit status if the process ends instead.
+    pub(crate) async fn try_ready(&mut self, begin: u64) -> Result<(), ExitStatus> {
         let deadline = Instant::now() + START;
         loop {
             let text = self.log_from(begin);
             if let Some((address, status_address)) = ready_addresses(&text) {
                 (self.address, self.status_address) = (address, status_address);
-                return;
+                return Ok(());
             }
             let ended = self
                 .child
@@ -290,7 +298,7 @@ impl Server {
                 .and_then(|c| c.try_wait().expect("a child of ours"));
             if let Some(status) = ended {
                 self.child = None;
-                panic!("the server ended with {status}");
+                return Err(status);
             }
             assert!(
                 Instant::now() < deadline,

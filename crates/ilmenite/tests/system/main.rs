@@ -5,6 +5,8 @@
 
 mod change_kinds;
 mod cluster;
+#[cfg(target_os = "linux")]
+mod disk_faults;
 mod import;
 mod interrupt;
 mod job_progress;

@@ -1,10 +1,9 @@
 //! Tests VECTOR and SPATIAL indexes across processes, which share no model in memory.
 
-use std::process::Stdio;
-
 use ilmenite_testkit::data_directory;
 
 use super::*;
+use crate::support::minio::Minio;
 
 const VECTOR: &str = "CONCAT('[', RAND(), ',', RAND(), ',', RAND(), ']')";
 const LINE: &str = "LineString(POINT(RAND(), RAND()), POINT(RAND(), RAND()))";
@@ -48,43 +47,13 @@ async fn assert_searchable(conn: &mut Conn) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs MinIO"]
 async fn both_kinds_are_built_on_three_nodes_through_minio() {
-    let directory = data_directory();
-    std::fs::create_dir_all(directory.path().join("data/sort")).unwrap();
-    let address = std::net::TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap()
-        .to_string();
-    let _minio = tokio::process::Command::new(std::env::var_os("ILMENITE_MINIO").expect("see scripts/minio"))
-        .args([
-            "server",
-            "--quiet",
-            "--address",
-            &address,
-            "--certs-dir",
-            "certs",
-            "data",
-        ])
-        .envs([
-            ("MINIO_ROOT_USER", "KEYID"),
-            ("MINIO_ROOT_PASSWORD", "password"),
-            ("MINIO_UPDATE", "off"),
-            ("MINIO_BROWSER", "off"),
-        ])
-        .current_dir(directory.path())
-        .stdout(Stdio::null())
-        .kill_on_drop(true)
-        .spawn()
-        .unwrap();
+    let minio = Minio::start().await;
     let cluster = Cluster::start(3, &[], &[]).await;
     let (mut conn, mut writer) = (cluster.nodes[1].connect().await, cluster.nodes[2].connect().await);
     fill(&mut conn, "").await;
-    let uri = format!("s3://sort/runs?endpoint=http://{address}&access-key=KEYID&secret-access-key=password");
-    wait_until(120, "MinIO is ready", || async {
-        let set = format!("SET GLOBAL tidb_cloud_storage_uri = '{uri}', GLOBAL ilmenite_ddl_shuffle = OFF");
-        cluster.nodes[1].connect().await.query_drop(set).await.is_ok()
-    })
-    .await;
+    let uri = &minio.uri;
+    let set = format!("SET GLOBAL tidb_cloud_storage_uri = '{uri}', GLOBAL ilmenite_ddl_shuffle = OFF");
+    run(&mut conn, &set).await;
     let is_built = std::cell::Cell::new(false);
     let builds = async {
         run(
