@@ -105,6 +105,13 @@ groups:
           summary: "An object has disappeared from the log archive of {{ $labels.instance }}"
           description: "SHOW BACKUP LOGS STATUS names it. Remove any expiry rule from the archive's prefix."
 
+      - alert: IlmeniteStandbyDiffers
+        expr: increase(ilmenite_log_standby_differences_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The data of a standby has differed from that of {{ $labels.instance }}"
+          description: "The standby reloads automatically. Check both disks, and run ADMIN CHECK TABLE on the leader."
+
       # Set this threshold to your recovery point objective, in seconds.
       - alert: IlmeniteBinlogNotArchived
         expr: ilmenite_binlog_archive_lag_seconds > 60
