@@ -52,16 +52,23 @@ pub(crate) struct StoreProcess {
 
 impl StoreProcess {
     pub(crate) async fn start(args: &[&str]) -> StoreProcess {
-        // Pick a fixed port, because clients must find the store at the same address after a restart.
-        let port = reserve_port();
-        let mut store = StoreProcess {
-            dir: data_directory(),
-            port,
-            args: args.iter().map(ToString::to_string).collect(),
-            child: None,
-        };
+        let mut store = StoreProcess::stopped(args);
         store.restart().await;
         store
+    }
+
+    pub(crate) fn stopped(args: &[&str]) -> StoreProcess {
+        StoreProcess {
+            dir: data_directory(),
+            // Pick a fixed port, because clients must find the store at the same address after a restart.
+            port: reserve_port(),
+            args: args.iter().map(ToString::to_string).collect(),
+            child: None,
+        }
+    }
+
+    pub(crate) fn data_dir(&self) -> PathBuf {
+        self.dir.path().join("data")
     }
 
     pub(crate) fn url(&self) -> String {
@@ -80,20 +87,26 @@ impl StoreProcess {
         std::fs::read_to_string(self.log_path()).unwrap_or_default()
     }
 
+    fn completed_starts(&self) -> usize {
+        self.log().matches("store is ready for connections").count()
+    }
+
     pub(crate) async fn restart(&mut self) {
+        let before = self.spawn();
+        self.ready(before).await;
+    }
+
+    /// Starts the process without waiting for it. Returns the argument for `ready`.
+    pub(crate) fn spawn(&mut self) -> usize {
         assert!(self.child.is_none(), "it runs already");
         let log = OpenOptions::new()
             .create(true)
             .append(true)
             .open(self.log_path())
             .expect("a log file");
-        let ready = |log: &str| log.matches("store is ready for connections").count();
-        let before = ready(&self.log());
+        let before = self.completed_starts();
         let mut command = binary();
-        command
-            .arg("store")
-            .arg("--path")
-            .arg(self.dir.path().join("data"));
+        command.arg("store").arg("--path").arg(self.data_dir());
         command.args(["--listen", &self.address()]).args(&self.args);
         let child = command
             .stdin(Stdio::null())
@@ -101,8 +114,12 @@ impl StoreProcess {
             .stderr(log)
             .spawn();
         self.child = Some(child.expect("the store's binary runs"));
+        before
+    }
+
+    pub(crate) async fn ready(&mut self, before: usize) {
         let deadline = Instant::now() + Duration::from_secs(60);
-        while ready(&self.log()) == before {
+        while self.completed_starts() == before {
             if let Some(status) = self
                 .child
                 .as_mut()

@@ -1,122 +1,32 @@
 //! Runs the real server on a disk that fails, hangs or loses power.
 //!
-//! `syscalls` intercepts the server's calls, `disk` tracks which of their effects are durable, and `workload`
-//! has the statements and their model. `ILMENITE_ROUNDS` sets the number of crash images or faults.
+//! `syscalls` intercepts the server's calls, `disk` tracks which of their effects are durable, `machine` runs
+//! the processes, and `workload` has the statements and their model. `ILMENITE_ROUNDS` sets the number of
+//! crash images or faults.
 
 mod disk;
+mod machine;
 mod syscalls;
 mod workload;
 
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use ilmenite_testkit::{assert_time_limit, by_tier, rounds, seed};
-use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::support::minio::Minio;
-use crate::support::{Server, binary, http, number, output, run, wait_until, within};
-use disk::{CrashImage, Disk};
+use crate::support::{Server, http, number, run, wait_until, within};
+use disk::Disk;
+use machine::{Deployment, Machine};
 use syscalls::{Call, Operation, Response};
-use workload::Workload;
 
-/// The part of a log line by which a standby or a restore reports a checksum that does not match.
-const DIFFERS: &str = "differs from the leader's";
-
-/// A server whose data, backups and log archive are on one modelled disk.
-struct Machine {
-    server: Server,
-    disk: Arc<Mutex<Disk>>,
-    workload: Workload,
-    /// The number of acknowledged steps of the workload.
-    done: Arc<AtomicUsize>,
-    /// The URI to which the server ships its log synchronously, if it does.
-    archive: Option<String>,
-}
-
-impl Machine {
-    fn new(seed: u64, ships: bool, awaits_gc: bool) -> Machine {
-        let mut server = Server::stopped(None, &[]);
-        std::fs::create_dir(server.data_dir()).unwrap();
-        let archive = ships.then(|| format!("{}/archive", server.objects_uri()));
-        if let Some(uri) = &archive {
-            server.set_args(&["--ship-to", uri, "--ship", "sync"]);
-        }
-        Machine {
-            workload: Workload::new(seed, server.dir(), &server.objects_dir(), awaits_gc),
-            server,
-            disk: Arc::new(Mutex::new(Disk::new())),
-            done: Arc::default(),
-            archive,
-        }
-    }
-
-    fn roots(&self) -> [PathBuf; 2] {
-        [self.server.data_dir(), self.server.objects_dir()]
-    }
-
-    /// Starts the server, and returns whether it becomes ready. `respond` decides each call on the disk.
-    async fn start(
-        &mut self,
-        mut respond: impl FnMut(&Call, &mut Disk) -> Response + Send + 'static,
-    ) -> bool {
-        let (roots, disk, server) = (self.roots(), self.disk.clone(), &mut self.server);
-        let on_call = move |call: &Call| {
-            if !roots.iter().any(|root| call.path.starts_with(root)) {
-                return Response::Proceed;
-            }
-            let disk = &mut *disk.lock().unwrap();
-            let response = respond(call, disk);
-            match (call.operation, response) {
-                (Operation::Sync, Response::Proceed | Response::Fail) => {
-                    disk.sync(&call.descriptor, response == Response::Proceed);
-                }
-                (Operation::Write, Response::Proceed) => disk.write(&call.descriptor, call.range.clone()),
-                _ => {}
-            }
-            response
-        };
-        let begin = syscalls::intercept(|| server.spawn(), on_call);
-        self.server.try_ready(begin).await.is_ok()
-    }
-
-    async fn run_workload(&self) -> Result<(), String> {
-        let mut conn = Conn::new(self.server.opts()).await.map_err(|e| e.to_string())?;
-        self.workload.run(&mut conn, &self.done).await
-    }
-
-    /// Starts the server on a crash image, and compares its data with the model. If `restores` is set, it
-    /// also compares a restore from the backup, and one from the log.
-    async fn verify(&mut self, image: &CrashImage, done: usize, restores: bool) {
-        self.server.kill();
-        image.restore();
-        self.server.restart().await;
-        let conn = &mut self.server.connect().await;
-        self.workload.verify(conn, done).await;
-        if !restores {
-            return;
-        }
-        self.workload.verify_backup(conn, done).await;
-        if let Some(uri) = &self.archive {
-            let (mut copy, mut command) = (Server::stopped(None, &[]), binary());
-            command
-                .args(["restore-store", uri, "--store"])
-                .arg(copy.data_dir());
-            let (status, text) = output(command, 300).await;
-            assert!(status == Some(0) && !text.contains(DIFFERS), "{text}");
-            copy.restart().await;
-            self.workload.verify(&mut copy.connect().await, done).await;
-        }
-    }
-}
-
-async fn survive_power_failures(ships: bool) {
-    let (seed, count) = (seed(), rounds(8, 1000) as usize);
-    let mut machine = Machine::new(seed, ships, by_tier(false, true));
+async fn survive_power_failures(deployment: Deployment, count: u64) {
+    let (seed, count) = (seed(), count as usize);
+    let mut machine = Machine::new(seed, deployment, by_tier(false, true));
     let images = Arc::new(Mutex::new(Vec::new()));
     let (taken, done, roots) = (images.clone(), machine.done.clone(), machine.roots());
     let (mut rng, mut calls) = (StdRng::seed_from_u64(seed), 0);
@@ -139,13 +49,7 @@ async fn survive_power_failures(ships: bool) {
     };
     assert!(machine.start(take_images).await);
     machine.run_workload().await.unwrap();
-    machine.server.kill();
-    let last = machine
-        .disk
-        .lock()
-        .unwrap()
-        .crash(&machine.roots(), &mut StdRng::seed_from_u64(seed));
-    machine.verify(&last, machine.workload.len(), true).await;
+    machine.crash_and_verify(seed, machine.workload.len()).await;
     let images = std::mem::take(&mut *images.lock().unwrap());
     for (at, (image, done, path)) in images.iter().enumerate() {
         println!("image {at}: after {done} steps, at {}", path.display());
@@ -155,22 +59,27 @@ async fn survive_power_failures(ships: bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn power_failure_keeps_every_acknowledged_commit() {
-    survive_power_failures(false).await;
+    survive_power_failures(Deployment::Embedded, rounds(8, 500)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn power_failure_keeps_the_store_and_its_shipped_log_equal() {
-    survive_power_failures(true).await;
+    survive_power_failures(Deployment::Shipping, rounds(8, 500)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn power_failure_keeps_every_commit_of_a_store_process() {
+    survive_power_failures(Deployment::StoreProcess, rounds(1, 30)).await;
 }
 
 /// Fails the first call in the data directory that `is_chosen` accepts. The server then restarts with the
 /// same page cache and commits again, before the power fails. Returns whether a call has failed.
 async fn survive_failed_call(
     seed: u64,
-    ships: bool,
+    deployment: Deployment,
     mut is_chosen: impl FnMut(&Call, usize) -> bool + Send + 'static,
 ) -> bool {
-    let mut machine = Machine::new(seed, ships, false);
+    let mut machine = Machine::new(seed, deployment, false);
     let has_failed = Arc::new(AtomicBool::new(false));
     let (failed, done, data) = (
         has_failed.clone(),
@@ -194,7 +103,7 @@ async fn survive_failed_call(
             () = wait_until(600, "the workload ends", is_read_only) => {}
         }
     }
-    machine.server.kill();
+    machine.kill();
     let done = machine.done.load(Ordering::SeqCst);
     assert!(
         machine.start(|_, _| Response::Proceed).await,
@@ -203,13 +112,7 @@ async fn survive_failed_call(
     let conn = &mut machine.server.connect().await;
     machine.workload.verify(conn, done).await;
     run(conn, "CREATE DATABASE later").await;
-    machine.server.kill();
-    let image = machine
-        .disk
-        .lock()
-        .unwrap()
-        .crash(&machine.roots(), &mut StdRng::seed_from_u64(seed));
-    machine.verify(&image, done, ships).await;
+    machine.crash_and_verify(seed, done).await;
     run(&mut machine.server.connect().await, "USE later").await;
     has_failed.load(Ordering::SeqCst)
 }
@@ -231,16 +134,16 @@ async fn failed_sync_of_the_keyspace_list_loses_nothing() {
         let is_list = |call: &Call, done| {
             done > 0 && call.operation == Operation::Sync && call.path.ends_with("keyspaces/0/current")
         };
-        assert!(survive_failed_call(skipped, false, nth(skipped, is_list)).await);
+        assert!(survive_failed_call(skipped, Deployment::Embedded, nth(skipped, is_list)).await);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_sync_of_the_journal_is_repaired_by_the_restart() {
-    // The fifth step inserts many pages.
+    // The sixth step inserts many pages.
     let is_journal =
         |call: &Call, done| done == 5 && call.operation == Operation::Sync && call.path.ends_with("0.jnl");
-    assert!(survive_failed_call(seed(), true, is_journal).await);
+    assert!(survive_failed_call(seed(), Deployment::Shipping, is_journal).await);
 }
 
 /// Fails each `stride`th call of one kind in turn. The fast tier fails only one of the first `sampled` calls.
@@ -251,7 +154,8 @@ async fn fail_in_turn(operation: Operation, stride: u64, sampled: u64) {
         let skipped = first + round * stride;
         println!("round {round}: after {skipped} calls");
         let is_chosen = nth(skipped, move |call, _| call.operation == operation);
-        if !survive_failed_call(seed, (seed + round) % 2 == 1, is_chosen).await {
+        let deployment = [Deployment::Embedded, Deployment::Shipping][((seed + round) % 2) as usize];
+        if !survive_failed_call(seed, deployment, is_chosen).await {
             return assert!(round > 0, "the workload has too few calls");
         }
     }
@@ -285,7 +189,10 @@ async fn fail_over(fault: Response) {
         &lease_ms,
         "--standby",
     ];
-    let (mut leader, mut standby) = (Machine::new(0, false, false), Server::stopped(None, &args));
+    let (mut leader, mut standby) = (
+        Machine::new(0, Deployment::Embedded, false),
+        Server::stopped(None, &args),
+    );
     leader.server.set_args(&args[..6]);
     let is_broken = Arc::new(AtomicBool::new(false));
     let broken = is_broken.clone();

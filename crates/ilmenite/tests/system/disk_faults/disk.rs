@@ -40,6 +40,7 @@ struct Node {
     durable_entries: BTreeMap<OsString, u64>,
 }
 
+#[derive(Default)]
 pub(super) struct Disk {
     nodes: HashMap<u64, Node>,
 }
@@ -72,12 +73,6 @@ impl Node {
 }
 
 impl Disk {
-    pub(super) fn new() -> Disk {
-        Disk {
-            nodes: HashMap::new(),
-        }
-    }
-
     /// Returns the inode of a path, or `None` if it has just been deleted.
     fn node(&mut self, path: &Path) -> Option<u64> {
         let file = File::open(path).ok()?;
