@@ -41,6 +41,15 @@ pub(super) async fn different_outcome(
                 .await
                 .then_some("MySQL cannot replace a row whose virtual column does not fit")
         }
+        (_, Outcome::Error { code, .. })
+            if sql.starts_with("UPDATE")
+                && MISFITS.contains(code)
+                && table.columns.iter().any(Column::is_virtual) =>
+        {
+            succeeds_without_row_images(sql, reference)
+                .await
+                .then_some("MySQL's binary log revalidates a virtual column that an UPDATE does not affect")
+        }
         (_, Outcome::Error { code: 1067, text }) if has_position_as_default(sql, table, text) => {
             Some("Ilmenite accepts a member's position as the default of an ENUM or SET column")
         }
@@ -67,6 +76,16 @@ async fn succeeds_in_empty_table(sql: &str, reference: &mut Client) -> bool {
         succeeds &= succeeded(&reference.run(statement).await);
     }
     reference.run("DROP TEMPORARY TABLE IF EXISTS empty_copy").await;
+    succeeds
+}
+
+/// Returns whether MySQL accepts a statement if it needs no row images for its binary log.
+async fn succeeds_without_row_images(sql: &str, reference: &mut Client) -> bool {
+    // The variable cannot change in a transaction.
+    reference.run("COMMIT").await;
+    reference.run("SET binlog_format = STATEMENT").await;
+    let succeeds = succeeded(&reference.run(sql).await);
+    reference.run("SET binlog_format = ROW").await;
     succeeds
 }
 
