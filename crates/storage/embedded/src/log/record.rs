@@ -6,7 +6,7 @@
 //! body    := 1, timestamp u64, (keyspace, key, 0 | 1 value)*   a batch: 0 removes
 //!          | 2, stream u64, keyspace, (key, value)*            sorted entries of a base backup
 //!          | 3, start, end                                     a range is deleted
-//!          | 4, safe point u64, oldest status u64              what garbage collection may remove
+//!          | 4, safe point u64, oldest status u64              the limits for garbage collection
 //!          | 5, stream u64, keyspace, (key, value)*            sorted entries of an ingest
 //!          | 6, stream u64                                     the ingest takes effect
 //!          | 7, stream u64                                     the ingest is abandoned

@@ -44,7 +44,7 @@ pub struct Replica {
     checked: Option<(RangeSnapshot, String)>,
 }
 
-/// What is known about a replica's equality with its primary.
+/// The consistency state of a replica, relative to its primary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReplicaCondition {
     /// It may have applied a log of format 1, which includes abandoned ingests.
