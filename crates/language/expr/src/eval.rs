@@ -55,6 +55,7 @@ impl Expr {
     pub fn eval_exact(&self, row: &[Datum], ctx: &EvalContext) -> Result<Datum> {
         let operand = |at: usize| self.args[at].eval_ref(row, ctx);
         let number = |at: usize| self.args[at].eval_for_number(row, ctx);
+        let integer = |at: usize| self.args[at].eval_for_integer(row, ctx);
         match &self.op {
             Op::Const { .. } | Op::Column { .. } | Op::Outer { .. } | Op::Param(_) => {
                 self.eval_ref(row, ctx).map(Cow::into_owned)
@@ -123,9 +124,9 @@ impl Expr {
             Op::Arith(op, kind) => self.arith(*op, *kind, &*number(0)?, &*number(1)?, ctx),
             Op::Negate(kind) => arith::negate(self.target(), *kind, &*number(0)?, ctx),
             Op::Bit(op) if self.ty.is_string() => binary_bitwise::bit(*op, &*operand(0)?, &*operand(1)?, ctx),
-            Op::Bit(op) => arith::bit(*op, &*number(0)?, &*number(1)?, ctx),
+            Op::Bit(op) => arith::bit(*op, &*integer(0)?, &*integer(1)?, ctx),
             Op::BitNot if self.ty.is_string() => Ok(binary_bitwise::bit_not(&*operand(0)?)),
-            Op::BitNot => arith::bit_not(&*number(0)?, ctx),
+            Op::BitNot => arith::bit_not(&*integer(0)?, ctx),
             Op::Collate => self.args[0].eval(row, ctx),
             Op::Let => self.with_bound_values(row, ctx),
             Op::Bound(at) => slot_of(row, row.len().wrapping_sub(at + 1), "operand").cloned(),

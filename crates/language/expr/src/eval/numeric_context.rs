@@ -1,9 +1,12 @@
-//! Evaluates string-typed conditional expressions (IF, CASE and similar) in numeric context.
+//! Evaluates string-typed conditional expressions (IF, CASE and similar) and TEXT columns in numeric context.
 //!
 //! If one branch is a string or number and another is a JSON, temporal, ENUM, SET or BIT value or a
 //! hexadecimal literal, the result type is a string. In numeric context, however, the selected value is
 //! converted directly and not through its string form: the date 2024-01-31 gives 20240131, not 2024. As in
 //! MySQL, only a CAST to an integer uses the string.
+//!
+//! A TEXT or BLOB column also has a conversion of its own. MySQL takes the leading number of its value and,
+//! unlike for other strings, raises no warning about the rest.
 
 use std::borrow::Cow;
 
@@ -33,13 +36,14 @@ impl Expr {
 
     /// Returns whether this is a string-typed conditional expression that, in numeric context, converts its
     /// selected branch directly to a number and not by way of a string. This applies to IF, CASE and NULLIF,
-    /// and to GREATEST and LEAST with a TIME argument.
+    /// and to GREATEST and LEAST with a TIME argument. It also returns true for a TEXT or BLOB column.
     pub(crate) fn chooses_own_number(&self) -> bool {
         let has_own = |result: &Expr| {
             result.behind_text().is_some() || result.hex_number().is_some() || result.chooses_own_number()
         };
         match &self.op {
             _ if !self.ty.is_string() => false,
+            Op::Column { .. } | Op::Outer { .. } | Op::Coalesce => self.is_text_column(),
             Op::Case => {
                 let mut results = self.args.iter().skip(1).step_by(2).chain(self.args.last());
                 results.any(has_own)
@@ -51,6 +55,44 @@ impl Expr {
             }
             _ => false,
         }
+    }
+
+    /// Returns whether this is a TEXT or BLOB column, or a COALESCE that has one among its arguments.
+    pub(crate) fn is_text_column(&self) -> bool {
+        match self.op {
+            Op::Column { .. } | Op::Outer { .. } => {
+                self.ty.is_blob() && !self.ty.is_geometry() && !self.ty.is_vector()
+            }
+            Op::Coalesce => self.args.iter().any(Expr::is_text_column),
+            _ => false,
+        }
+    }
+
+    /// Evaluates the expression like `eval_for_number`, for use as an integer.
+    #[inline]
+    pub(crate) fn eval_for_integer<'a>(
+        &'a self,
+        row: &'a [Datum],
+        ctx: &'a EvalContext,
+    ) -> Result<Cow<'a, Datum>> {
+        match self.is_text_column() {
+            true => self.leading_number(b".eE", row, ctx).map(Cow::Owned),
+            false => self.eval_for_number(row, ctx),
+        }
+    }
+
+    /// Returns the leading number of a TEXT column, up to the first byte of `stops`. The result is a string,
+    /// so that exact arithmetic gets all its digits.
+    fn leading_number(&self, stops: &[u8], row: &[Datum], ctx: &EvalContext) -> Result<Datum> {
+        let value = self.eval_ref(row, ctx)?;
+        let Datum::Bytes(text) = &*value else {
+            return Ok(value.into_owned());
+        };
+        let before_stop = text.iter().take_while(|byte| !stops.contains(byte)).count();
+        Ok(Datum::Bytes(match value::double_prefix(&text[..before_stop]).1 {
+            0 => (&b"0"[..]).into(),
+            len => text.slice(..len),
+        }))
     }
 
     /// Evaluates the expression for use as a number. This is the same as `eval_ref`, except that a
@@ -101,6 +143,7 @@ impl Expr {
                 };
                 Ok(extreme.map_or(Datum::Null, Datum::Double))
             }
+            _ if self.is_text_column() => self.leading_number(b"", row, ctx),
             _ => match self.hex_number() {
                 Some(number) => Ok(Datum::UInt(number)),
                 None => self.behind_text().unwrap_or(self).eval_exact(row, ctx),

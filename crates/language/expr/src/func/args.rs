@@ -49,6 +49,13 @@ impl<'a> Args<'a> {
         }
     }
 
+    fn integer(&self, at: usize) -> Result<Cow<'a, Datum>> {
+        match &self.expr.args[at] {
+            arg if arg.is_text_column() => arg.eval_for_integer(self.row, self.ctx),
+            _ => self.number(at),
+        }
+    }
+
     /// Evaluates an argument, converting ENUM and SET values to their member names and BIT values to bytes. A
     /// date or time that was returned as a string, as by date arithmetic on a string, is converted back to a
     /// temporal value.
@@ -87,7 +94,7 @@ impl<'a> Args<'a> {
     }
 
     pub(super) fn int(&self, at: usize) -> Result<Option<i64>> {
-        let datum = self.number(at)?;
+        let datum = self.integer(at)?;
         if *datum == Datum::Null {
             return Ok(None);
         }
@@ -95,7 +102,7 @@ impl<'a> Args<'a> {
     }
 
     pub(super) fn bits(&self, at: usize) -> Result<Option<u64>> {
-        let datum = self.number(at)?;
+        let datum = self.integer(at)?;
         if *datum == Datum::Null {
             return Ok(None);
         }
