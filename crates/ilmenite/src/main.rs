@@ -3,6 +3,7 @@
 //! - `serve` runs a SQL node, `worker` a node that only runs subtasks, and `store` a standalone store. They
 //!   take their settings from `config`. `startup` has the steps that both kinds of node take.
 //! - `shipping` opens the embedded store, with optional log shipping, and implements `restore-store`.
+//! - `salvage` copies the readable data of a damaged store.
 //! - `client` contains the subcommands that connect to a running server over the MySQL protocol.
 //! - `check` compares tables with their indexes by reading directly from TiKV.
 //! - `help` adds examples to `--help`.
@@ -28,6 +29,7 @@ mod logging;
 mod partition_names;
 mod reload;
 mod restart;
+mod salvage;
 mod serve;
 mod shipping;
 mod startup;
@@ -116,6 +118,12 @@ enum Command {
     ///
     /// Restores the whole store, including tables, accounts and jobs, from the log that --ship-to wrote.
     RestoreStore(shipping::RestoreStoreArgs),
+    /// Copy the readable data of a damaged data directory into a new one
+    ///
+    /// A last resort for a store without a backup or a standby. It never writes to the damaged directory, and
+    /// names the tables and ranges that it lost. The exit code is 0 if nothing was lost, 3 if something was
+    /// lost, and 1 if no usable copy was made.
+    Salvage(salvage::SalvageArgs),
     /// Import CSV, SQL or Parquet files into a table
     ///
     /// The import is atomic: either all rows become visible, or none do.
@@ -224,6 +232,11 @@ fn main() -> ExitCode {
         Command::Backup(args) => runtime.block_on(client::backup(args)),
         Command::Restore(args) => runtime.block_on(client::restore(args)),
         Command::RestoreStore(args) => runtime.block_on(shipping::restore_store(args)),
+        Command::Salvage(args) => {
+            let salvaged = runtime.block_on(salvage::run(args));
+            runtime.shutdown_background();
+            return salvaged.unwrap_or_else(|e| failed(&e));
+        }
         Command::Import(args) => runtime.block_on(client::import(args)),
         Command::Export(args) => runtime.block_on(client::export(args)),
         Command::Migrate(args) => runtime.block_on(client::migrate(args)),

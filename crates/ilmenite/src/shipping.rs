@@ -251,7 +251,7 @@ impl StoreStopReason {
     }
 }
 
-async fn open(dir: &Path, options: EmbeddedOptions) -> Result<EmbeddedStore, String> {
+pub(crate) async fn open(dir: &Path, options: EmbeddedOptions) -> Result<EmbeddedStore, String> {
     let dir = dir.to_owned();
     let opened = tokio::task::spawn_blocking(move || EmbeddedStore::open(dir, options)).await;
     opened.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
@@ -316,31 +316,37 @@ pub(crate) async fn restore_store(args: RestoreStoreArgs) -> Result<(), String> 
     let reached = ilmenite_ship::restore(&storage, &args.store, &options, args.until).await;
     let reached = reached.map_err(|e| e.to_string())?;
     let store: StoreRef = Arc::new(open(&args.store, options).await?);
-    file_permissions::close_to_others(&args.store);
-    ilmenite_node::become_another_cluster(&store)
+    detach_copy(&store, &args.store).await?;
+    let time = jiff::Timestamp::from_millisecond(reached.millis() as i64).map_err(|e| e.to_string())?;
+    println!(
+        "{}: restored all commits up to {time} (timestamp {reached})",
+        args.store.display()
+    );
+    Ok(())
+}
+
+/// Makes the copy of a store independent of its original, so that both can run, and closes it.
+pub(crate) async fn detach_copy(store: &StoreRef, dir: &Path) -> Result<(), String> {
+    file_permissions::close_to_others(dir);
+    ilmenite_node::become_another_cluster(store)
         .await
         .map_err(|e| e.to_string())?;
-    ilmenite_source::end_after_restore(&store)
+    ilmenite_source::end_after_restore(store)
         .await
         .map_err(|e| e.to_string())?;
-    ilmenite_replica::stop_after_restore(&store)
+    ilmenite_replica::stop_after_restore(store)
         .await
         .map_err(|e| e.to_string())?;
-    ilmenite_migrate::end_after_restore(&store)
+    ilmenite_migrate::end_after_restore(store)
         .await
         .map_err(|e| e.to_string())?;
-    let has_events = ilmenite_catalog::pause_events_after_restore(&store)
+    let has_events = ilmenite_catalog::pause_events_after_restore(store)
         .await
         .map_err(|e| e.to_string())?;
     store.close().await.map_err(|e| e.to_string())?;
     if has_events {
         eprintln!("events do not run in the restored store until you run SET GLOBAL event_scheduler = ON");
     }
-    let time = jiff::Timestamp::from_millisecond(reached.millis() as i64).map_err(|e| e.to_string())?;
-    println!(
-        "{}: restored all commits up to {time} (timestamp {reached})",
-        args.store.display()
-    );
     Ok(())
 }
 

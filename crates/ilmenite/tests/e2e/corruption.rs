@@ -1,8 +1,8 @@
-//! Tests the reports of corrupt data files, and the two ways to recover that the manual describes.
+//! Tests the reports of corrupt data files, and the ways to recover that the manual describes.
 
 use std::path::PathBuf;
 
-use crate::support::{Server, admin_check, error, files_below, run, value, wait_until};
+use crate::support::{Server, admin_check, binary, error, files_below, output, run, value, wait_until};
 
 /// Flips a bit in the first block of the only SST that contains `text` but not `without`, and returns its
 /// path.
@@ -74,4 +74,58 @@ async fn corrupt_index_is_rebuilt_and_corrupt_table_is_restored() {
     assert_eq!(value(&mut conn, by_rows).await, "payload0");
     let are_gone = || async { !of_index.exists() && !of_rows.exists() };
     wait_until(60, "the deletion of the corrupt files", are_gone).await;
+}
+
+#[tokio::test]
+async fn store_that_does_not_open_is_salvaged() {
+    let mut server = Server::start().await;
+    let mut conn = server.connect().await;
+    let uri = format!("file://{}", server.dir().join("backup").display());
+    for sql in [
+        "CREATE TABLE t (id INT PRIMARY KEY, w VARCHAR(200), KEY k (id DESC))",
+        "INSERT INTO t WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 900) \
+         SELECT i, CONCAT('payload', i, '.', SHA2(i, 512)) FROM n",
+        &format!("BACKUP DATABASE test TO '{uri}'"),
+        &format!("RESTORE TABLE test.t TO test.r FROM '{uri}'"),
+    ] {
+        run(&mut conn, sql).await;
+    }
+    let marker = value(&mut conn, "SELECT LEFT(SHA2(450, 512), 40)").await;
+    drop(conn);
+    server.stop().await;
+    let file = corrupt(&server, &marker, "CREATE TABLE");
+    std::fs::remove_file(server.data_dir().join("keyspaces/0/current")).unwrap();
+    let mut start = binary();
+    start.args(["server", "--port", "0", "--status-port", "0", "--store"]);
+    start.arg(server.data_dir());
+    let (status, said) = output(start, 120).await;
+    assert!(status == Some(1) && said.contains("`ilmenite salvage`"), "{said}");
+
+    let (mut copy, mut salvage) = (Server::stopped(None, &[]), binary());
+    salvage.args(["salvage", "--store"]).arg(server.data_dir());
+    salvage.arg("--to").arg(copy.data_dir());
+    let (status, said) = output(salvage, 300).await;
+    assert!(
+        status == Some(3) && said.contains(file.to_str().unwrap()),
+        "{said}"
+    );
+    assert_eq!(said.matches("lost: ").count(), 1, "{said}");
+    let (_, range) = said
+        .split_once("the rows of table test.r, from id = ")
+        .expect(&said);
+    let (first, last) = range
+        .split_once(" (")
+        .unwrap()
+        .0
+        .split_once(", up to id = ")
+        .unwrap();
+    copy.restart().await;
+    let mut conn = copy.connect().await;
+    assert_eq!(value(&mut conn, "SELECT COUNT(w) FROM t").await, "900");
+    let lost =
+        "SELECT CONCAT(MIN(id) - 1, ' ', MAX(id) + 1) FROM t LEFT JOIN r USING (id, w) WHERE r.id IS NULL";
+    assert_eq!(value(&mut conn, lost).await, format!("{first} {last}"));
+    run(&mut conn, "ALTER TABLE r DROP INDEX k, ADD INDEX k (id DESC)").await;
+    admin_check(&mut conn, "t").await;
+    admin_check(&mut conn, "r").await;
 }

@@ -34,7 +34,12 @@ pub(crate) fn is_outdated(path: &Path, meta: &Keyspace) -> Result<bool> {
     let Some(row) = meta.get(meta::FORMAT).map_err(|e| map_error(path, e))? else {
         return Ok(true);
     };
-    let format = Format::decode(&path.display().to_string(), &row)?;
+    is_outdated_row(path, &row)
+}
+
+/// Does the same as `is_outdated` for the value of the format row.
+pub(crate) fn is_outdated_row(path: &Path, row: &[u8]) -> Result<bool> {
+    let format = Format::decode(&path.display().to_string(), row)?;
     format.check("the data directory", CURRENT)?;
     Ok(format.version < CURRENT)
 }

@@ -40,20 +40,20 @@ use crate::staged::{PieceRegistry, View};
 use ilmenite_fjall_internals::layout::sync_new_keyspaces;
 use ilmenite_fjall_internals::sst::SstVersionTracker;
 use ilmenite_fjall_internals::{hidden_api, keyspace_list, map_io, merges, sst_files, sst_writer};
-pub(crate) use layout::prefix_of;
-use layout::{damaged, keyspace_name, open_partitions, open_two_phase, registered_key};
+use layout::{damaged, open_partitions, open_two_phase, registered_key};
+pub(crate) use layout::{keyspace_name, prefix_of};
 use versioned::Slot;
 pub(crate) use versioned::{ALL_ENTRIES, DataSize, Entries, EntryLocation, VersionedKeyspace};
 
-const DEFAULT_NAME: &str = "default";
+pub(crate) const DEFAULT_NAME: &str = "default";
 pub(crate) const META_NAME: &str = "meta";
 /// The name of the shared keyspace. Older programs take it for a partition's name, so that they get as far as
 /// reporting the newer format.
 pub(crate) const SHARED_NAME: &str = "p";
 /// The keyspaces for two-phase commit. One holds locks by key, and the other holds transaction statuses by
 /// start timestamp.
-const LOCKS_NAME: &str = "locks";
-const STATUS_NAME: &str = "transactions";
+pub(crate) const LOCKS_NAME: &str = "locks";
+pub(crate) const STATUS_NAME: &str = "transactions";
 pub(crate) const MAX_PREFIX_BYTES: usize = 100;
 /// The number of pending memtable flushes at which `seal` waits before requesting another. The limit protects
 /// fjall's bounded task queue, to which each flush adds one task per worker thread.

@@ -68,7 +68,7 @@
 //! **Full or failing disks.** `disk_space` decides which writes may use the reserved disk space.
 //! `disk_health` notices a failed or hanging write, and `write_failure` signals when to reopen. `compaction`
 //! runs compactions so that a failure affects only one keyspace, and `damage` names the files and tables that
-//! are corrupt.
+//! are corrupt. `salvage` copies what is readable of a damaged directory.
 //!
 //! **Other modules.** `error` converts fjall's errors, `engine_log` forwards its log messages, and `metrics`
 //! defines the Prometheus metrics.
@@ -112,6 +112,7 @@ mod read;
 mod read_watch;
 mod regions;
 mod replacement;
+mod salvage;
 mod scan;
 mod segment;
 mod server;
@@ -132,6 +133,7 @@ pub use change_feed::watch::CommitWatch;
 pub use damage::PartitionNamer;
 pub use disk_health::MIN_DISK_STALL;
 pub use options::{EmbeddedOptions, LogOptions, PartitionFn, ReadThresholds};
+pub use salvage::{Loss, salvage};
 pub use server::ServiceSafePoint;
 pub use store::EmbeddedStore;
 pub use store::OpenResourceCounts;

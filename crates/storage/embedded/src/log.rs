@@ -14,7 +14,7 @@
 //! wait for spool space. After a disk failure, the log accepts no more records, and the next startup
 //! continues it as after a crash.
 
-mod base_backup;
+pub(crate) mod base_backup;
 pub(crate) mod checksum;
 mod held_ingests;
 mod ingest;

@@ -37,7 +37,7 @@ use ilmenite_fjall_internals::journal::BatchMark;
 use ilmenite_fjall_internals::preallocate::Preallocation;
 use ilmenite_fjall_internals::{hidden_api, keyspace_list, layout, map_io, merges, startup_backlog};
 use ilmenite_locks::LockTable;
-use ilmenite_store::{Result, Timestamp};
+use ilmenite_store::{Error, Result, Timestamp};
 
 /// The range cache gets `1 / RANGE_CACHE_SHARE` of the cache memory. The block cache gets the rest.
 const RANGE_CACHE_SHARE: u64 = 8;
@@ -48,12 +48,22 @@ const FJALL_WORKERS: (u64, u64) = (6, 16);
 
 /// Implements `EmbeddedStore::open`.
 pub(crate) fn open(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Arc<Core>> {
-    let mut core = load(path, options, clock)?;
+    let mut core = load(path, options, clock).map_err(with_remedies)?;
     core.log = log::open(&core.keyspaces, core.options.log)?.map(Arc::new);
     if core.options.two_phase {
         staged::pending::abandon_all(&core)?;
     }
     start(core)
+}
+
+fn with_remedies(mut error: Error) -> Error {
+    if let Error::Damaged { detail, .. } = &mut error {
+        detail.push_str(
+            "; keep this directory, and restore a backup or fail over to a standby; as a last resort, \
+             `ilmenite salvage` copies the readable data",
+        );
+    }
+    error
 }
 
 /// Opens the store for `Replica::open`, without opening a replication log.

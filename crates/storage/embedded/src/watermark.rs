@@ -187,6 +187,34 @@ pub(crate) struct LockedDirectory {
     pub lock: File,
 }
 
+fn acquire(path: &Path, lock: &File) -> Result<()> {
+    for _ in 0..LOCK_TRIES {
+        match lock.try_lock() {
+            Ok(()) => return Ok(()),
+            Err(std::fs::TryLockError::WouldBlock) => std::thread::sleep(LOCK_PAUSE),
+            Err(std::fs::TryLockError::Error(e)) => return Err(map_io(path, &e)),
+        }
+    }
+    Err(Error::Locked {
+        path: path.display().to_string(),
+    })
+}
+
+/// Locks a directory without writing to it. Returns `None` if it has no lock file, so that no store is open.
+pub(crate) fn lock_read_only(path: &Path) -> Result<Option<File>> {
+    match File::open(path.join(LOCK_FILE)) {
+        Ok(lock) => acquire(path, &lock).map(|()| Some(lock)),
+        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(e) => Err(map_io(path, &e)),
+    }
+}
+
+/// Returns the highest batch number in the readable watermark files.
+pub(crate) fn highest_readable(path: &Path) -> Option<u64> {
+    let read = |name| parse(&std::fs::read(path.join(name)).ok()?);
+    read(FILE).max(read(LATEST))
+}
+
 /// Locks and validates the directory, and makes its state durable. It rejects a damaged directory that fjall
 /// would silently reinitialize or clean up.
 pub(crate) fn before_open(path: &Path) -> Result<LockedDirectory> {
@@ -198,18 +226,7 @@ pub(crate) fn before_open(path: &Path) -> Result<LockedDirectory> {
         .write(true)
         .open(path.join(LOCK_FILE))
         .map_err(map_err)?;
-    for tries_left in (0..LOCK_TRIES).rev() {
-        match lock.try_lock() {
-            Ok(()) => break,
-            Err(std::fs::TryLockError::WouldBlock) if tries_left > 0 => std::thread::sleep(LOCK_PAUSE),
-            Err(std::fs::TryLockError::WouldBlock) => {
-                return Err(Error::Locked {
-                    path: path.display().to_string(),
-                });
-            }
-            Err(std::fs::TryLockError::Error(e)) => return Err(map_err(e)),
-        }
-    }
+    acquire(path, &lock)?;
     replacement::install(path, is_store_file).map_err(map_err)?;
     let mut names = BTreeSet::new();
     for entry in std::fs::read_dir(path).map_err(map_err)? {
@@ -233,8 +250,7 @@ pub(crate) fn before_open(path: &Path) -> Result<LockedDirectory> {
         )));
     }
     let saved = read_file(path)?;
-    let latest = std::fs::read(path.join(LATEST)).ok();
-    let watermark = latest.and_then(|text| parse(&text)).unwrap_or(0).max(saved);
+    let watermark = highest_readable(path).unwrap_or(saved);
     // The markers alone never justify a deletion, because they may be outdated.
     if watermark == 0
         && !journal::has_commits(path).map_err(map_err)?

@@ -52,7 +52,19 @@ impl BatchMark {
 
 pub(super) struct Batch {
     pub len: usize,
+    /// The batch's sequence number, which its checksum does not cover.
+    pub seqno: u64,
     pub mark: Option<BatchMark>,
+}
+
+/// One write of a batch.
+pub(super) struct Item<'b> {
+    pub keyspace: u64,
+    pub key: &'b [u8],
+    /// The stored bytes of the value, or `None` for a tombstone.
+    pub value: Option<&'b [u8]>,
+    /// The original length of the value, if it is compressed with LZ4.
+    pub uncompressed_len: Option<usize>,
 }
 
 fn take<'b>(bytes: &mut &'b [u8], n: usize) -> Option<&'b [u8]> {
@@ -66,35 +78,45 @@ fn take_u32(bytes: &mut &[u8]) -> Option<usize> {
     Some(u32::from_le_bytes(raw.try_into().ok()?) as usize)
 }
 
+fn take_u64(bytes: &mut &[u8]) -> Option<u64> {
+    Some(u64::from_le_bytes(take(bytes, 8)?.try_into().ok()?))
+}
+
 /// Parses the batch at the start of `bytes`. Returns `None` if the batch is incomplete or corrupt.
 fn parse(bytes: &[u8]) -> Option<Batch> {
     parse_with(bytes, |_| ())
 }
 
-/// Parses a batch like `parse`, and calls `keyspace` with the keyspace id of each item.
-pub(super) fn parse_with(bytes: &[u8], mut keyspace: impl FnMut(u64)) -> Option<Batch> {
+/// Parses a batch like `parse`, and calls `visit` with each item before the checksum is verified.
+pub(super) fn parse_with<'b>(bytes: &'b [u8], mut visit: impl FnMut(Item<'b>)) -> Option<Batch> {
     let mut rest = bytes;
     if take(&mut rest, 1)? != [START] {
         return None;
     }
     let items = take_u32(&mut rest)?;
-    take(&mut rest, 8)?;
+    let seqno = take_u64(&mut rest)?;
     let mut checksum = Xxh3::new();
     let mut mark = None;
     for _ in 0..items {
         let item = rest;
         match take(&mut rest, 1)? {
             [ITEM] => {
-                take(&mut rest, 2)?;
-                keyspace(u64::from_le_bytes(take(&mut rest, 8)?.try_into().ok()?));
+                let [value_type, compression] = take(&mut rest, 2)?.try_into().ok()?;
+                let keyspace = take_u64(&mut rest)?;
                 let key_len = u16::from_le_bytes(take(&mut rest, 2)?.try_into().ok()?);
-                take_u32(&mut rest)?;
+                let original_len = take_u32(&mut rest)?;
                 let value_len = take_u32(&mut rest)?;
                 let key = take(&mut rest, usize::from(key_len))?;
                 let value = take(&mut rest, value_len)?;
                 if key == BatchMark::KEY {
                     mark = BatchMark::decode(value);
                 }
+                visit(Item {
+                    keyspace,
+                    key,
+                    value: (value_type == 0).then_some(value),
+                    uncompressed_len: (compression != 0).then_some(original_len),
+                });
             }
             [CLEAR] => {
                 take(&mut rest, 8)?;
@@ -106,23 +128,30 @@ pub(super) fn parse_with(bytes: &[u8], mut keyspace: impl FnMut(u64)) -> Option<
     if take(&mut rest, 1)? != [END] {
         return None;
     }
-    let expected = u64::from_le_bytes(take(&mut rest, 8)?.try_into().ok()?);
+    let expected = take_u64(&mut rest)?;
     let intact = expected == checksum.digest() && take(&mut rest, TRAILER.len())? == TRAILER;
     intact.then_some(Batch {
         len: bytes.len() - rest.len(),
+        seqno,
         mark,
     })
 }
 
-/// Searches `bytes` at every offset for intact batches, and returns their marks.
-fn find_marks(bytes: &[u8]) -> Vec<BatchMark> {
-    let (mut at, mut marks) = (0, Vec::new());
+/// Searches `bytes` at every offset for intact batches, and returns them with their offsets.
+pub(super) fn find_batches(bytes: &[u8]) -> Vec<(usize, Batch)> {
+    let (mut at, mut batches) = (0, Vec::new());
     while let Some(skipped) = bytes[at..].iter().position(|byte| *byte == START) {
-        let batch = parse(&bytes[at + skipped..]);
-        at += skipped + batch.as_ref().map_or(1, |batch| batch.len);
-        marks.extend(batch.and_then(|batch| batch.mark));
+        let start = at + skipped;
+        let batch = parse(&bytes[start..]);
+        at = start + batch.as_ref().map_or(1, |batch| batch.len);
+        batches.extend(batch.map(|batch| (start, batch)));
     }
-    marks
+    batches
+}
+
+fn find_marks(bytes: &[u8]) -> Vec<BatchMark> {
+    let batches = find_batches(bytes).into_iter();
+    batches.filter_map(|(_, batch)| batch.mark).collect()
 }
 
 /// Returns the paths of the journal files, oldest first.
@@ -153,7 +182,7 @@ pub(super) fn sealed_keyspaces(path: &Path) -> io::Result<usize> {
 
 fn whole_batches(file: &Path, mut keyspace: impl FnMut(u64)) -> io::Result<Vec<u8>> {
     let (mut bytes, mut end) = (fs::read(file)?, 0);
-    while let Some(batch) = parse_with(&bytes[end..], &mut keyspace) {
+    while let Some(batch) = parse_with(&bytes[end..], |item| keyspace(item.keyspace)) {
         end += batch.len;
     }
     bytes.truncate(end);

@@ -166,6 +166,21 @@ pub(super) fn tables_of(manifest: &Path) -> io::Result<BTreeSet<u64>> {
 
 /// Returns the checksums of the SSTs that a manifest lists, by id.
 pub(super) fn checksums_of(manifest: &Path) -> io::Result<BTreeMap<u64, u128>> {
+    let ssts = runs_of(manifest)?.into_iter().flatten();
+    Ok(ssts.map(|sst| (sst.id, sst.checksum)).collect())
+}
+
+/// An SST as a manifest lists it.
+#[derive(Default)]
+pub(super) struct ListedSst {
+    pub id: u64,
+    pub checksum: u128,
+    /// The offset to add to the sequence number of each entry.
+    pub global_seqno: SeqNo,
+}
+
+/// Returns the sorted runs that a manifest lists.
+pub(super) fn runs_of(manifest: &Path) -> io::Result<Vec<Vec<ListedSst>>> {
     let other_format = || io::Error::other("the manifest has an unexpected format");
     let archive = sfa::Reader::new(manifest).map_err(io::Error::other)?;
     let mut section = archive
@@ -173,21 +188,26 @@ pub(super) fn checksums_of(manifest: &Path) -> io::Result<BTreeMap<u64, u128>> {
         .section(b"tables")
         .ok_or_else(other_format)?
         .buf_reader(manifest)?;
-    let mut tables = BTreeMap::new();
+    let mut all = Vec::new();
     let [levels] = bytes(&mut section)?;
     for _ in 0..levels {
         let [runs] = bytes(&mut section)?;
         for _ in 0..runs {
+            let mut run = Vec::new();
             for _ in 0..u32::from_le_bytes(bytes(&mut section)?) {
                 let id = u64::from_le_bytes(bytes(&mut section)?);
                 let [_checksum_type] = bytes(&mut section)?;
-                tables.insert(id, u128::from_le_bytes(bytes(&mut section)?));
-                let _sequence_number: [u8; 8] = bytes(&mut section)?;
+                run.push(ListedSst {
+                    id,
+                    checksum: u128::from_le_bytes(bytes(&mut section)?),
+                    global_seqno: u64::from_le_bytes(bytes(&mut section)?),
+                });
             }
+            all.push(run);
         }
     }
     match section.read(&mut [0])? {
-        0 => Ok(tables),
+        0 => Ok(all),
         _ => Err(other_format()),
     }
 }

@@ -25,7 +25,7 @@ pub const JOURNAL_EXTENSION: &str = "jnl";
 pub const JOURNAL_BYTES: u64 = 64 << 20;
 
 /// SSTs and manifests are `sfa` archives, which end with a trailer of this length and magic number.
-const TRAILER_BYTES: usize = 38;
+pub(super) const TRAILER_BYTES: usize = 38;
 const TRAILER_MAGIC: &[u8] = b"SFA!";
 
 pub fn is_journal(file_name: &str) -> bool {

@@ -19,6 +19,9 @@
 //!   section lists the SSTs. The list holds each keyspace's compaction settings. A failed compaction of the
 //!   list is only logged, on the calling thread. See fjall's
 //!   `meta_keyspace.rs` and `keyspace/options.rs`, and lsm-tree's `version/`.
+//! - `salvage`: an SST begins with its data blocks, each after a header with a magic number and a checksum.
+//!   The file `current` has the manifest's checksum. Keyspace ids ascend, the list names them under `n`, and
+//!   compactions preserve sequence numbers. See lsm-tree's `table/block/` and `version/persist.rs`.
 //! - `merges`: the conditions under which leveled compaction merges or moves SSTs, and that a failed
 //!   compaction leaves the tree unchanged. See lsm-tree's `compaction/`.
 //! - `sst_files`: the manifest holds the XXH3 checksum of each whole SST, a flush holds the flush lock until
@@ -61,6 +64,7 @@ pub mod layout;
 pub mod merges;
 pub mod obsolete_ssts;
 pub mod preallocate;
+pub mod salvage;
 pub mod sst;
 pub mod sst_files;
 pub mod sst_writer;

@@ -6,7 +6,7 @@
 //! `SstVersionTracker`). A compaction drops entries that an open snapshot still needs, because fjall serves
 //! that snapshot from the old SSTs.
 
-mod block;
+pub(crate) mod block;
 mod rows;
 mod source;
 

@@ -105,7 +105,7 @@ fn journal_reader_returns_the_batches_that_fjall_wrote() {
     assert_eq!(bytes[..first.len()], first);
 
     let (mut end, mut marks, mut keyspaces) = (0, Vec::new(), Vec::new());
-    while let Some(batch) = journal::parse_with(&bytes[end..], |id| keyspaces.push(id)) {
+    while let Some(batch) = journal::parse_with(&bytes[end..], |item| keyspaces.push(item.keyspace)) {
         end += batch.len;
         marks.push(batch.mark);
     }

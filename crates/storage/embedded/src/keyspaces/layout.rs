@@ -12,7 +12,7 @@ use crate::meta;
 use ilmenite_fjall_internals::{layout, merges};
 use ilmenite_store::{Error, Result};
 
-pub(super) fn keyspace_name(prefix: &[u8]) -> String {
+pub(crate) fn keyspace_name(prefix: &[u8]) -> String {
     format!("p{}", hex::encode(prefix))
 }
 

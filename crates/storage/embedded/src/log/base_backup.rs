@@ -15,7 +15,7 @@ use ilmenite_store::{Result, Timestamp};
 
 /// The key prefixes of the metadata rows that a base backup includes. These rows describe the data, whereas
 /// the other rows are specific to one directory.
-const COPIED: [&[u8]; 7] = [
+pub(crate) const COPIED: [&[u8]; 7] = [
     meta::FORMAT,
     meta::GC_SAFE_POINT,
     meta::GC_GOAL,

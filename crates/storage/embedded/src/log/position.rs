@@ -43,7 +43,7 @@ impl LogPosition {
         })
     }
 
-    pub(super) fn of_new_timeline() -> LogPosition {
+    pub(crate) fn of_new_timeline() -> LogPosition {
         LogPosition {
             timeline: u64::from_le_bytes(rng::bytes()),
             offset: 0,

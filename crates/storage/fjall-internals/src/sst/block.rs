@@ -31,11 +31,11 @@ const MAX_FETCHED: usize = 48;
 const PREFETCH_BYTES: usize = 2048;
 
 /// The start and end offsets of a byte range within a buffer.
-pub(super) type Span = (usize, usize);
+pub(crate) type Span = (usize, usize);
 
 /// A decoded block entry. Its key is prefix-compressed, and consists of `prefix` followed by `rest`.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Item {
+pub(crate) struct Item {
     pub prefix: Span,
     pub rest: Span,
     pub seqno: SeqNo,
@@ -156,7 +156,7 @@ impl Restarts {
 }
 
 /// A forward iterator over the entries of a data block.
-pub(super) struct BlockEntryIter {
+pub(crate) struct BlockEntryIter {
     pub data: Slice,
     /// The offset to add to each entry's sequence number, which is the SST's global sequence number.
     base: SeqNo,
@@ -211,7 +211,7 @@ impl BlockPosition {
 }
 
 impl BlockEntryIter {
-    pub(super) fn new(block: Block, base: SeqNo) -> BlockEntryIter {
+    pub(crate) fn new(block: Block, base: SeqNo) -> BlockEntryIter {
         BlockEntryIter {
             restarts: Restarts::of(&block.data),
             data: block.data,
@@ -222,7 +222,7 @@ impl BlockEntryIter {
     }
 
     #[inline]
-    pub(super) fn next(&mut self) -> Option<Item> {
+    pub(crate) fn next(&mut self) -> Option<Item> {
         prefetch_from(&self.data, self.place.at, &mut self.prefetched);
         self.place.next(&self.data, self.base, self.restarts.interval)
     }

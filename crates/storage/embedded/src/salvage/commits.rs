@@ -1,0 +1,63 @@
+//! Finds the stretches of a damaged directory's journal in which acknowledged commits may be missing.
+
+use std::path::Path;
+
+use super::Loss;
+use super::inventory::Inventory;
+use crate::{format, meta, watermark};
+use ilmenite_fjall_internals::journal::BatchMark;
+use ilmenite_fjall_internals::salvage::{Journal, JournalBatch, JournalWrite};
+use ilmenite_store::Timestamp;
+
+pub(super) fn find_gaps(store: &Path, journal: &Journal, inventory: &Inventory) -> Vec<Loss> {
+    let (mut gaps, mut after, mut previous, mut damaged) = (Vec::new(), None, None, None);
+    for batch in &journal.batches {
+        damaged = damaged.or(batch.after_damage.as_deref());
+        let Some(mark) = batch.mark else {
+            continue;
+        };
+        // A whole journal is missing if the numbers skip without a corrupt batch.
+        if previous
+            .replace(mark.number)
+            .is_some_and(|previous| mark.number > previous + 1)
+        {
+            damaged = damaged.or(Some(store));
+        }
+        let Some((oldest, newest)) = commit_times(batch, inventory) else {
+            continue;
+        };
+        gaps.extend(damaged.take().map(|file| Loss::Commits {
+            after,
+            before: Some(oldest),
+            file: file.to_owned(),
+        }));
+        after = Some(newest);
+    }
+    let newest = inventory
+        .rows
+        .get(meta::BATCH)
+        .and_then(|row| BatchMark::decode(row));
+    let newest = previous.or(newest.map(|mark| mark.number));
+    // An unreadable end is a torn, unacknowledged write if the last synced batch precedes it.
+    let is_end_lost = match watermark::highest_readable(store) {
+        Some(synced) => newest.unwrap_or(0) < synced,
+        None => journal.damaged_end.is_some(),
+    };
+    if is_end_lost || !journal.has_files {
+        damaged = damaged.or(journal.damaged_end.as_deref()).or(Some(store));
+    }
+    gaps.extend(damaged.map(|file| Loss::Commits {
+        after,
+        before: None,
+        file: file.to_owned(),
+    }));
+    gaps
+}
+
+/// Returns the lowest and the highest timestamp of the versions that a batch writes.
+fn commit_times(batch: &JournalBatch, inventory: &Inventory) -> Option<(Timestamp, Timestamp)> {
+    let is_version = |write: &&JournalWrite| write.value.is_some() && inventory.is_versioned(write.keyspace);
+    let versions = batch.writes.iter().filter(is_version);
+    let times = versions.filter_map(|write| Some(format::split(&write.key)?.1));
+    times.clone().min().zip(times.max())
+}
