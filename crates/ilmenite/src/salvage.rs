@@ -16,7 +16,8 @@ use crate::{partition_names, shipping};
 
 const EXIT_WITH_LOSSES: u8 = 3;
 const ADVICE_FOR_TABLES: &str = "In these ranges, rows can be missing, outdated or undeleted. Start a server on the \
-    new directory, and rebuild all indexes of the named tables before you use them.";
+    new directory, run SET ilmenite_ddl_undo_hours = 0, and rebuild all indexes of the named tables before you \
+    use them.";
 const ADVICE_FOR_STORE: &str = "Any table can be affected, and the counters for table ids, row ids and \
     AUTO_INCREMENT can be behind. Start a server on the new directory only to dump the tables, and load the dump \
     into a new store.";

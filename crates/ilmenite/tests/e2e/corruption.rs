@@ -125,6 +125,7 @@ async fn store_that_does_not_open_is_salvaged() {
     let lost =
         "SELECT CONCAT(MIN(id) - 1, ' ', MAX(id) + 1) FROM t LEFT JOIN r USING (id, w) WHERE r.id IS NULL";
     assert_eq!(value(&mut conn, lost).await, format!("{first} {last}"));
+    run(&mut conn, "SET ilmenite_ddl_undo_hours = 0").await;
     run(&mut conn, "ALTER TABLE r DROP INDEX k, ADD INDEX k (id DESC)").await;
     admin_check(&mut conn, "t").await;
     admin_check(&mut conn, "r").await;
