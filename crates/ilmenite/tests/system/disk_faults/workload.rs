@@ -74,8 +74,6 @@ impl Workload {
         workload.add_updates(rng);
         workload.add("CREATE INDEX i ON t (n)", |db| db.indexes.push("i".into()));
         workload.add_updates(rng);
-        workload.add("ALTER TABLE t MODIFY code INT", |_| ());
-        workload.steps.last_mut().unwrap().error = Some(1366);
         let cancelled = format!(
             "SET ilmenite_ddl_async = ON, ilmenite_ddl_postpone_publish = ON; \
              ALTER TABLE t MODIFY code VARBINARY(4), MODIFY n VARCHAR(9); DO SLEEP(0.3); \
@@ -85,6 +83,10 @@ impl Workload {
         );
         workload.add(&cancelled, |_| ());
         workload.add_updates(rng);
+        // The next rewrite is abandoned. The versions of this update stay the bases of the leader's deltas.
+        workload.add_update_of_all_rows();
+        workload.add("ALTER TABLE t MODIFY code INT", |_| ());
+        workload.steps.last_mut().unwrap().error = Some(1366);
         let file = inputs.join("rows.csv");
         std::fs::write(
             &file,
@@ -103,16 +105,9 @@ impl Workload {
         });
         workload.backup = workload.steps.last().unwrap().after.tables["t"].clone();
         if awaits_gc {
-            // The garbage makes a replica sweep the table, including the rows that stay unchanged until then.
-            workload.add("UPDATE t SET n = n + 1 WHERE id % 10 > 1", |db| {
-                db.table("t")
-                    .iter_mut()
-                    .for_each(|(id, row)| row.0 += u64::from(id % 10 > 1));
-            });
+            workload.add_garbage();
             workload.add("DO SLEEP(25)", |_| ());
-            workload.add("UPDATE t SET n = n + 1", |db| {
-                db.table("t").values_mut().for_each(|row| row.0 += 1)
-            });
+            workload.add_update_of_all_rows();
         }
         workload.add("SET ilmenite_ddl_undo_hours = 0; DROP INDEX i ON t", |db| {
             db.indexes.clear()
@@ -146,6 +141,27 @@ impl Workload {
                 db.table("history").insert(number, (id, String::new()));
             });
         }
+    }
+
+    fn add_update_of_all_rows(&mut self) {
+        self.add("UPDATE t SET n = n + 1", |db| {
+            db.table("t").values_mut().for_each(|row| row.0 += 1)
+        });
+    }
+
+    /// Inserts and deletes enough rows that garbage collection sweeps `t`, on the leader and on a replica.
+    fn add_garbage(&mut self) {
+        let insert = format!(
+            "INSERT INTO t WITH RECURSIVE s (i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM s WHERE i < 99) \
+             SELECT {ROWS} + 100 * a.i + b.i, 0, '', '' FROM s a, s b"
+        );
+        self.add(&insert, |db| {
+            db.table("t")
+                .extend((ROWS..ROWS + 10_000).map(|id| (id, (0, String::new()))));
+        });
+        self.add(&format!("DELETE FROM t WHERE id >= {ROWS}"), |db| {
+            db.table("t").retain(|id, _| *id < ROWS)
+        });
     }
 
     fn state(&self, steps: usize) -> Database {
