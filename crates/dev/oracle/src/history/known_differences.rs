@@ -37,18 +37,24 @@ pub(super) async fn different_outcome(
             if sql.starts_with("REPLACE")
                 && misfit_column(table, *code, text).is_some_and(Column::is_virtual) =>
         {
-            succeeds_in_empty_table(sql, reference)
+            let replace = sql.replacen("INTO t ", "INTO empty_copy ", 1);
+            succeed_on_empty_copy(&[&replace], reference)
                 .await
-                .then_some("MySQL cannot replace a row whose virtual column does not fit")
+                .then_some(OLD_ROW_MISFITS)
         }
         (_, Outcome::Error { code, .. })
             if sql.starts_with("UPDATE")
                 && MISFITS.contains(code)
                 && table.columns.iter().any(Column::is_virtual) =>
         {
-            succeeds_without_row_images(sql, reference)
+            if succeeds_without_row_images(sql, reference).await {
+                return Some(
+                    "MySQL's binary log revalidates a virtual column that an UPDATE does not affect",
+                );
+            }
+            accepts_updated_rows(sql, table, reference)
                 .await
-                .then_some("MySQL's binary log revalidates a virtual column that an UPDATE does not affect")
+                .then_some(OLD_ROW_MISFITS)
         }
         (_, Outcome::Error { code: 1067, text }) if has_position_as_default(sql, table, text) => {
             Some("Ilmenite accepts a member's position as the default of an ENUM or SET column")
@@ -65,18 +71,32 @@ pub(super) async fn different_outcome(
     }
 }
 
-/// Returns whether MySQL accepts the new row of a statement if the table has no old row to replace.
-async fn succeeds_in_empty_table(sql: &str, reference: &mut Client) -> bool {
-    let statements = [
-        "CREATE TEMPORARY TABLE empty_copy LIKE t",
-        &sql.replacen("INTO t ", "INTO empty_copy ", 1),
-    ];
-    let mut succeeds = true;
+const OLD_ROW_MISFITS: &str =
+    "MySQL cannot change a row whose virtual column does not fit, even to a valid row";
+
+/// Returns whether MySQL accepts statements that write to `empty_copy`, which is `t` without its old rows.
+async fn succeed_on_empty_copy(statements: &[&str], reference: &mut Client) -> bool {
+    let mut succeeds = succeeded(&reference.run("CREATE TABLE empty_copy LIKE t").await);
     for statement in statements {
         succeeds &= succeeded(&reference.run(statement).await);
     }
-    reference.run("DROP TEMPORARY TABLE IF EXISTS empty_copy").await;
+    reference.run("DROP TABLE IF EXISTS empty_copy, updated").await;
     succeeds
+}
+
+/// Returns whether MySQL accepts the rows that an UPDATE produces, if they are inserted as new rows.
+async fn accepts_updated_rows(sql: &str, table: &ParsedTableDefinition, reference: &mut Client) -> bool {
+    let condition = sql
+        .rsplit_once(" WHERE ")
+        .map_or("TRUE", |(_, condition)| condition);
+    let base = table.columns.iter().filter(|column| !column.is_generated());
+    let columns = Vec::from_iter(base.map(|column| column.name.as_str())).join(", ");
+    let statements: [&str; 3] = [
+        &format!("CREATE TABLE updated SELECT {columns} FROM t WHERE {condition}"),
+        &sql.replacen("UPDATE t ", "UPDATE updated ", 1),
+        &format!("INSERT INTO empty_copy ({columns}) SELECT * FROM updated"),
+    ];
+    succeed_on_empty_copy(&statements, reference).await
 }
 
 /// Returns whether MySQL accepts a statement if it needs no row images for its binary log.
