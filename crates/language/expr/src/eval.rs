@@ -77,18 +77,7 @@ impl Expr {
             Op::Aggregate { name, .. } | Op::Window { name, .. } => Err(Error::bug(format!(
                 "the planner did not replace {name} with a column reference"
             ))),
-            Op::Grouping => {
-                let Some((keys, positions)) = self.args.split_first() else {
-                    return Err(Error::bug("GROUPING was evaluated without arguments"));
-                };
-                let keys = value::to_i64(&keys.eval(row, ctx)?, ctx)?;
-                let mut bits = 0;
-                for position in positions {
-                    let rolled_up = value::to_i64(&position.eval(row, ctx)?, ctx)? >= keys;
-                    bits = bits << 1 | i64::from(rolled_up);
-                }
-                Ok(Datum::Int(bits))
-            }
+            Op::Grouping => self.rollup_bits(row, ctx),
             Op::UserVariable {
                 name,
                 assigned: false,
@@ -152,6 +141,19 @@ impl Expr {
             Op::Func(def) => Args { expr: self, row, ctx }.call(def),
             Op::StoredFunction(call) => self.call_stored(call, row, ctx),
         }
+    }
+
+    fn rollup_bits(&self, row: &[Datum], ctx: &EvalContext) -> Result<Datum> {
+        let Some((keys, positions)) = self.args.split_first() else {
+            return Err(Error::bug("GROUPING was evaluated without arguments"));
+        };
+        let keys = value::to_i64(&keys.eval(row, ctx)?, ctx)?;
+        let mut bits = 0;
+        for position in positions {
+            let rolled_up = value::to_i64(&position.eval(row, ctx)?, ctx)? >= keys;
+            bits = bits << 1 | i64::from(rolled_up);
+        }
+        Ok(Datum::Int(bits))
     }
 
     /// Reads a user variable that the statement also assigns to. The assignment may have changed the
