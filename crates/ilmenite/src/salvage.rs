@@ -1,5 +1,6 @@
 //! Implements `ilmenite salvage`, and describes its losses in terms of tables, rows and times.
 
+use std::io::{ErrorKind, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -55,24 +56,29 @@ pub(crate) async fn run(args: SalvageArgs) -> Result<ExitCode, String> {
         ts,
         tables,
     };
+    let mut text = String::new();
     for loss in &losses {
-        println!("lost: {}", report.describe(loss).await);
+        text += &format!("lost: {}\n", report.describe(loss).await);
     }
     shipping::detach_copy(&store, &args.to).await?;
-    if losses.is_empty() {
-        println!("{}: copied all data; nothing was lost", args.to.display());
-        return Ok(ExitCode::SUCCESS);
-    }
     let is_in_table = |loss: &Loss| matches!(loss, Loss::Keys { prefix, .. } if !prefix.is_empty());
     let advice = match losses.iter().all(is_in_table) {
         true => ADVICE_FOR_TABLES,
         false => ADVICE_FOR_STORE,
     };
-    println!(
-        "{}: copied the readable data, with the losses above\n{advice}",
-        args.to.display()
-    );
-    Ok(ExitCode::from(EXIT_WITH_LOSSES))
+    let (summary, status) = match losses.is_empty() {
+        true => ("copied all data; nothing was lost".into(), ExitCode::SUCCESS),
+        false => (
+            format!("copied the readable data, with the losses above\n{advice}"),
+            EXIT_WITH_LOSSES.into(),
+        ),
+    };
+    match writeln!(std::io::stdout(), "{text}{}: {summary}", args.to.display()) {
+        Err(error) if error.kind() != ErrorKind::BrokenPipe => {
+            Err(format!("cannot print the report: {error}"))
+        }
+        _ => Ok(status),
+    }
 }
 
 /// Returns the qualified name and the definition of each table.
@@ -127,6 +133,9 @@ impl LossReport<'_> {
         let table = table.map(|(name, table)| (&name[..], table));
         let mut text = partition_names::describe(prefix, table);
         let Some((_, table)) = table else {
+            if decode_table_id(prefix).is_some_and(|id| id != ilmenite_source::BINARY_LOG_TABLE_ID) {
+                text += ", which was dropped or truncated, or whose definition is lost";
+            }
             return text;
         };
         let mut partitions = table

@@ -40,7 +40,7 @@ use crate::staged::{PieceRegistry, View};
 use ilmenite_fjall_internals::layout::sync_new_keyspaces;
 use ilmenite_fjall_internals::sst::SstVersionTracker;
 use ilmenite_fjall_internals::{hidden_api, keyspace_list, map_io, merges, sst_files, sst_writer};
-use layout::{damaged, open_partitions, open_two_phase, registered_key};
+use layout::{damaged, open_partitions, open_two_phase, registered_key, registered_value};
 pub(crate) use layout::{keyspace_name, prefix_of};
 use versioned::Slot;
 pub(crate) use versioned::{ALL_ENTRIES, DataSize, Entries, EntryLocation, VersionedKeyspace};
@@ -408,7 +408,9 @@ impl Keyspaces {
 
     fn create_registered(&self, name: &str) -> Result<Keyspace> {
         let keyspace = self.create(name)?;
-        let registered = self.meta.insert(registered_key(name), []);
+        let registered = self
+            .meta
+            .insert(registered_key(name), registered_value(&keyspace));
         registered.map_err(|e| self.map_error(e))?;
         Ok(keyspace)
     }

@@ -17,7 +17,8 @@ pub(crate) const SERVER: &[u8] = b"server/";
 /// The number of the newest commit batch, and of the newest batch that was synced when it was written. See
 /// `BatchMark`.
 pub(crate) const BATCH: &[u8] = BatchMark::KEY;
-/// The prefix of the rows that register existing keyspaces. See `Keyspaces::open`.
+/// The prefix of the rows that register existing keyspaces. See `Keyspaces::open`. A row has the big-endian id
+/// of its keyspace for a salvage, unless a release before 0.3.0 wrote it.
 pub(crate) const REGISTERED: &[u8] = b"keyspace/";
 /// The prefix of the rows that map a partition's key prefix to its slot in the shared keyspace (8 bytes,
 /// big-endian). See `keyspaces::shared`.

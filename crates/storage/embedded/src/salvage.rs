@@ -116,11 +116,17 @@ fn check_directories(from: &Path, to: &Path) -> Result<()> {
         );
     }
     let target = std::path::absolute(to).map_err(|e| map_io(to, &e))?;
-    let existing = target
-        .ancestors()
-        .find_map(|ancestor| ancestor.canonicalize().ok());
-    if existing.is_some_and(|existing| existing.starts_with(&source)) {
-        return invalid(to, "the new directory must be outside the damaged one");
+    for ancestor in target.ancestors() {
+        match ancestor.canonicalize() {
+            Ok(existing) if existing.starts_with(&source) => {
+                return invalid(to, "the new directory must be outside the damaged one");
+            }
+            Ok(_) => break,
+            Err(_) if ancestor.ends_with("..") => {
+                return invalid(to, "the path has '..' after a directory that does not exist");
+            }
+            Err(_) => {}
+        }
     }
     let mut entries = std::fs::read_dir(to).into_iter().flatten().flatten();
     match entries.any(|entry| entry.file_name() != "lost+found") {

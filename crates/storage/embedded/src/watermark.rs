@@ -5,7 +5,7 @@
 //! acknowledged commits. Each commit batch therefore contains a row with its number, and the *watermark*
 //! records the highest batch number that is known to be synced. If the newest recovered batch is below the
 //! watermark, data was lost and the store refuses to open. Before that check, `journal::check` detects
-//! corruption within journals and `Keyspaces::open` detects missing keyspaces.
+//! corrupt and missing journals, and `Keyspaces::open` detects missing keyspaces.
 //!
 //! The watermark is stored in two small files. One is overwritten in place before a batch is acknowledged and
 //! is not synced, so it survives a process crash. The other is synced every few seconds and when the store
@@ -26,11 +26,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use crate::error::map_error;
+use crate::keyspaces::META_NAME;
 use crate::replacement;
 use ilmenite_base::disk;
 use ilmenite_fjall_internals::journal::{self, BatchMark};
 use ilmenite_fjall_internals::map_io;
-use ilmenite_fjall_internals::{layout, sst_files};
+use ilmenite_fjall_internals::{layout, salvage, sst_files};
 use ilmenite_store::{Error, Result};
 
 const FILE: &str = "WATERMARK";
@@ -209,10 +210,9 @@ pub(crate) fn lock_read_only(path: &Path) -> Result<Option<File>> {
     }
 }
 
-/// Returns the highest batch number in the readable watermark files.
-pub(crate) fn highest_readable(path: &Path) -> Option<u64> {
-    let read = |name| parse(&std::fs::read(path.join(name)).ok()?);
-    read(FILE).max(read(LATEST))
+/// Returns the batch numbers in the synced and in the unsynced watermark file, if they are readable.
+pub(crate) fn readable(path: &Path) -> [Option<u64>; 2] {
+    [FILE, LATEST].map(|name| parse(&std::fs::read(path.join(name)).ok()?))
 }
 
 /// Locks and validates the directory, and makes its state durable. It rejects a damaged directory that fjall
@@ -250,7 +250,7 @@ pub(crate) fn before_open(path: &Path) -> Result<LockedDirectory> {
         )));
     }
     let saved = read_file(path)?;
-    let watermark = highest_readable(path).unwrap_or(saved);
+    let watermark = readable(path).into_iter().flatten().fold(saved, u64::max);
     // The markers alone never justify a deletion, because they may be outdated.
     if watermark == 0
         && !journal::has_commits(path).map_err(map_err)?
@@ -272,7 +272,7 @@ pub(crate) fn before_open(path: &Path) -> Result<LockedDirectory> {
             ));
         }
     }
-    let tail = journal::check(path, watermark)?;
+    let tail = journal::check(path, watermark, salvage::flushed_batch(path, META_NAME)?)?;
     // Without its keyspace list, fjall would treat all keyspaces as orphans and delete them.
     let manifest = layout::keyspace_list(path).join(layout::CURRENT);
     if !manifest.metadata().is_ok_and(|m| m.len() > 0) {

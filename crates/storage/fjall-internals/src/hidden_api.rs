@@ -4,7 +4,7 @@ use std::io;
 
 use fjall::{AbstractTree, Database, Keyspace, LsmError, SeqNo, Snapshot, UserKey};
 
-/// Returns the number that identifies the keyspace while the store is open.
+/// Returns the number that identifies the keyspace while it exists, and names its directory.
 pub fn keyspace_id(keyspace: &Keyspace) -> u64 {
     keyspace.id()
 }

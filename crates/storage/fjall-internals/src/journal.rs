@@ -254,8 +254,9 @@ impl UnsyncedTail {
 }
 
 /// Checks all journals in `path` for corruption and missing batches, and changes nothing. `watermark` is the
-/// number of a batch that is known to be synced.
-pub fn check(path: &Path, watermark: u64) -> Result<UnsyncedTail> {
+/// number of a batch that is known to be synced. `flushed` is the number of the newest batch whose mark is in an
+/// SST, if that is readable. fjall deletes a journal only after its marks are flushed.
+pub fn check(path: &Path, watermark: u64, flushed: Option<u64>) -> Result<UnsyncedTail> {
     let journals = list(path).map_err(|e| map_io(path, &e))?;
     let (mut newest, mut tail): (Option<u64>, Option<UnsyncedTail>) = (None, None);
     for file in journals {
@@ -270,6 +271,16 @@ pub fn check(path: &Path, watermark: u64) -> Result<UnsyncedTail> {
         let (mut at, mut synced_end) = (0, 0);
         while let Some(batch) = parse(&bytes[at..]) {
             at += batch.len;
+            if let Some((mark, flushed)) = batch.mark.zip(flushed)
+                && let found = flushed.max(newest.unwrap_or(0))
+                && mark.synced > found
+            {
+                let (first, last) = (found + 1, mark.synced);
+                let detail = format!(
+                    "commit batches {first} to {last} are missing; the previous journal was removed or truncated"
+                );
+                return Err(damaged(&file, detail));
+            }
             newest = batch.mark.map(|m| m.number).or(newest);
             if batch.mark.is_some_and(|mark| mark.number <= watermark) {
                 synced_end = at;

@@ -11,7 +11,8 @@
 //! - `layout`: the names of files and directories, the initial length of a journal, and the trailer of SSTs
 //!   and manifests. See fjall's `file.rs`, lsm-tree's `file.rs` and sfa's `trailer/writer.rs`.
 //! - `journal`: the encoding and checksum of a batch. Recovery truncates a journal at its first unreadable
-//!   batch, and replaying a batch twice is harmless. See fjall's `journal/`.
+//!   batch, and replaying a batch twice is harmless. A journal is deleted only after all its entries are
+//!   flushed. See fjall's `journal/`.
 //! - `preallocate`: a new journal is a sparse file that is written from its start. A flush starts the next
 //!   journal once 64,000,000 bytes are written. See fjall's `journal/writer.rs` and `worker_pool.rs`.
 //! - `keyspace_list`: the list of keyspaces is an uncompressed LSM tree, whose old versions fjall never reads

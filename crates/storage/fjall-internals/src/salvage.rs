@@ -16,6 +16,7 @@ use lsm_tree::merge::Merger;
 use lsm_tree::{InternalValue, SeqNo, Slice};
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::journal::BatchMark;
 use crate::keyspace_list::{self, ListedSst};
 use crate::{layout, map_io};
 use ilmenite_store::{Error, Result};
@@ -96,6 +97,23 @@ pub fn keyspace_names(store: &Path) -> Result<(BTreeMap<u64, String>, bool)> {
         Ok(())
     })?;
     Ok((names, unreadable.is_empty()))
+}
+
+/// Returns the number of the newest commit batch in the SSTs of the named keyspace, which is 0 if they have
+/// none. Returns `None` if they are not all readable.
+pub fn flushed_batch(store: &Path, name: &str) -> Result<Option<u64>> {
+    let (names, _) = keyspace_names(store)?;
+    let Some((id, _)) = names.into_iter().rfind(|(_, found)| found == name) else {
+        return Ok(None);
+    };
+    let mut number = 0;
+    let unreadable = read_keyspace(store, id, &Journal::default(), |entry| {
+        if entry.key == BatchMark::KEY {
+            number = BatchMark::decode(&entry.value).map_or(0, |mark| mark.number);
+        }
+        Ok(())
+    })?;
+    Ok(unreadable.is_empty().then_some(number))
 }
 
 /// Returns the runs of the current manifest, after verifying its checksum.

@@ -9,7 +9,7 @@ use fjall::{Database, Keyspace};
 use super::{DEFAULT_NAME, LOCKS_NAME, META_NAME, SHARED_NAME, STATUS_NAME, TwoPhaseKeyspaces, row_options};
 use crate::error::map_error;
 use crate::meta;
-use ilmenite_fjall_internals::{layout, merges};
+use ilmenite_fjall_internals::{hidden_api, layout, merges};
 use ilmenite_store::{Error, Result};
 
 pub(crate) fn keyspace_name(prefix: &[u8]) -> String {
@@ -28,6 +28,10 @@ pub(crate) fn prefix_of(name: &[u8]) -> Option<Vec<u8>> {
 
 pub(super) fn registered_key(name: &str) -> Vec<u8> {
     [meta::REGISTERED, name.as_bytes()].concat()
+}
+
+pub(super) fn registered_value(keyspace: &Keyspace) -> [u8; 8] {
+    hidden_api::keyspace_id(keyspace).to_be_bytes()
 }
 
 pub(super) fn damaged(path: &Path, detail: String) -> Error {
@@ -107,7 +111,7 @@ pub(super) fn open_two_phase(
         let row = registered_key(name);
         if !meta.contains_key(&row)? {
             layout::sync_new_keyspaces(path)?;
-            meta.insert(row, [])?;
+            meta.insert(row, registered_value(&keyspace))?;
         }
         Ok(keyspace)
     };

@@ -26,7 +26,7 @@ use bytes::Bytes;
 use fjall::{Keyspace, PersistMode};
 
 use super::versioned::{ALL_ENTRIES, DataSize, Slot, VersionedKeyspace};
-use super::{Keyspaces, SHARED_NAME, keyspace_name, registered_key};
+use super::{Keyspaces, SHARED_NAME, keyspace_name, registered_key, registered_value};
 use crate::garbage_counter::GarbageCounter;
 use crate::meta;
 use ilmenite_fjall_internals::hidden_api;
@@ -159,7 +159,7 @@ impl Keyspaces {
             size.add(entry.len() + raw.len());
             batch.insert(&inner, entry, raw);
         }
-        batch.insert(&self.meta, registered_key(&name), []);
+        batch.insert(&self.meta, registered_key(&name), registered_value(&inner));
         batch.remove(&self.meta, slot_key(&slot.prefix));
         batch.commit().map_err(|e| self.map_error(e))?;
         let keyspace = VersionedKeyspace {

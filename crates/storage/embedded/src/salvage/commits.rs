@@ -10,12 +10,14 @@ use ilmenite_fjall_internals::salvage::{Journal, JournalBatch, JournalWrite};
 use ilmenite_store::Timestamp;
 
 pub(super) fn find_gaps(store: &Path, journal: &Journal, inventory: &Inventory) -> Vec<Loss> {
-    let (mut gaps, mut after, mut previous, mut damaged) = (Vec::new(), None, None, None);
+    let (mut gaps, mut after, mut damaged) = (Vec::new(), None, None);
+    let (mut previous, mut synced) = (inventory.flushed_batch, 0);
     for batch in &journal.batches {
         damaged = damaged.or(batch.after_damage.as_deref());
         let Some(mark) = batch.mark else {
             continue;
         };
+        synced = mark.synced;
         // A whole journal is missing if the numbers skip without a corrupt batch.
         if previous
             .replace(mark.number)
@@ -37,12 +39,14 @@ pub(super) fn find_gaps(store: &Path, journal: &Journal, inventory: &Inventory) 
         .rows
         .get(meta::BATCH)
         .and_then(|row| BatchMark::decode(row));
-    let newest = previous.or(newest.map(|mark| mark.number));
-    // An unreadable end is a torn, unacknowledged write if the last synced batch precedes it.
-    let is_end_lost = match watermark::highest_readable(store) {
-        Some(synced) => newest.unwrap_or(0) < synced,
-        None => journal.damaged_end.is_some(),
-    };
+    let newest = previous.max(newest.map(|mark| mark.number));
+    let [saved, latest] = watermark::readable(store);
+    // An unreadable end is a torn, unacknowledged write only if an up-to-date watermark precedes it.
+    let is_up_to_date = latest.is_some() && saved.max(latest) >= Some(synced);
+    let is_end_lost = saved
+        .max(latest)
+        .is_none_or(|highest| newest.unwrap_or(0) < highest)
+        || (journal.damaged_end.is_some() && !is_up_to_date);
     if is_end_lost || !journal.has_files {
         damaged = damaged.or(journal.damaged_end.as_deref()).or(Some(store));
     }

@@ -7,7 +7,9 @@ use fjall::Slice;
 
 use crate::keyspaces::{DEFAULT_NAME, META_NAME, SHARED_NAME, prefix_of};
 use crate::{directory_format, meta};
-use ilmenite_fjall_internals::salvage::{Journal, keyspace_ids, keyspace_names, read_keyspace};
+use ilmenite_fjall_internals::salvage::{
+    Journal, flushed_batch, keyspace_ids, keyspace_names, read_keyspace,
+};
 use ilmenite_store::Result;
 
 /// The ids of the two keyspaces that every store creates first.
@@ -23,6 +25,8 @@ pub(super) struct Inventory {
     pub registered: BTreeSet<String>,
     /// The key prefixes of the shared keyspace's partitions, by slot.
     pub slots: BTreeMap<[u8; 8], Vec<u8>>,
+    /// The number of the newest commit batch that needs no journal for its metadata, if it is known.
+    pub flushed_batch: Option<u64>,
     /// The files from which metadata rows are missing.
     pub unreadable: Vec<PathBuf>,
 }
@@ -35,7 +39,13 @@ impl Inventory {
         let (mut rows, mut slots, mut registered) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
         let unreadable = read_keyspace(store, META_ID, journal, |entry| {
             if let Some(name) = entry.key.strip_prefix(meta::REGISTERED) {
-                registered.push((entry.seqno, String::from_utf8_lossy(name).into_owned()));
+                let name = String::from_utf8_lossy(name).into_owned();
+                if let Some(id) = entry.value.first_chunk().filter(|_| !has_all_names) {
+                    names
+                        .entry(u64::from_be_bytes(*id))
+                        .or_insert_with(|| name.clone());
+                }
+                registered.push((entry.seqno, name));
             }
             if let Some((prefix, slot)) = entry.key.strip_prefix(meta::SLOT).zip(entry.value.first_chunk()) {
                 slots.insert(*slot, prefix.to_vec());
@@ -61,6 +71,7 @@ impl Inventory {
             rows,
             registered: registered.collect(),
             slots,
+            flushed_batch: flushed_batch(store, META_NAME)?,
             unreadable,
         })
     }
@@ -72,8 +83,9 @@ impl Inventory {
     }
 }
 
-/// Completes the names from a damaged keyspace list. Keyspaces are registered in the order of their ids, so the
-/// directories and the registered names can be paired if there are equally many and no known name disagrees.
+/// Completes the names from a damaged keyspace list, for the rows of earlier releases, which have no ids.
+/// Keyspaces are registered in the order of their ids, so the directories and the registered names can be paired
+/// if there are equally many and no known name disagrees.
 fn infer_names(
     names: &mut BTreeMap<u64, String>,
     ids: &[u64],

@@ -214,10 +214,87 @@ async fn salvage_loses_nothing_with_the_keyspace_list() {
     trim_journal(&from);
     std::fs::remove_dir_all(layout::keyspace_list(&from).join(layout::SSTS)).unwrap();
     assert_eq!(salvage_and_check(&from, &history, "no list").await, (vec![], 0));
+    std::fs::remove_dir_all(from.join(layout::KEYSPACES).join("3")).unwrap();
+    let (losses, _) = salvage_and_check(&from, &history, "no list and no pA").await;
+    assert!(
+        losses.len() == 1 && losses[0].includes(b"pA", b"pA000"),
+        "{losses:?}"
+    );
     let refusal = EmbeddedStore::open(&from, options()).err().unwrap().to_string();
     assert!(
         refusal.find("backup").unwrap() < refusal.find("ilmenite salvage").unwrap(),
         "{refusal}"
+    );
+}
+
+#[tokio::test]
+async fn salvage_pairs_the_keyspaces_of_earlier_releases_with_their_names() {
+    let dir = tempfile::tempdir().unwrap();
+    let history = fill(&dir, &mut StdRng::seed_from_u64(1)).await;
+    let s = open_with(&dir, options());
+    let meta = s.core.keyspaces.meta.clone();
+    let mut rows = Vec::from_iter(
+        meta.prefix(crate::meta::REGISTERED)
+            .map(|row| row.into_inner().unwrap()),
+    );
+    rows.sort_by(|(_, a), (_, b)| a.cmp(b));
+    rows.into_iter()
+        .for_each(|(key, _)| meta.insert(key, []).unwrap());
+    s.close().await.unwrap();
+    drop((meta, s));
+    let from = dir.path().join("db");
+    std::fs::remove_dir_all(layout::keyspace_list(&from)).unwrap();
+    assert_eq!(salvage_and_check(&from, &history, "no ids").await, (vec![], 0));
+}
+
+#[tokio::test]
+async fn salvage_reports_a_damaged_end_that_no_watermark_covers() {
+    let dir = tempfile::tempdir().unwrap();
+    let history = fill(&dir, &mut StdRng::seed_from_u64(1)).await;
+    let from = dir.path().join("db");
+    trim_journal(&from);
+    crate::watermark::set_watermark(&from, 1);
+    let journal = std::fs::read(journal_of(&from)).unwrap();
+    for kept in [journal.len() * 9 / 10, 0] {
+        std::fs::write(journal_of(&from), &journal[..kept]).unwrap();
+        assert!(salvage_and_check(&from, &history, "no watermark").await.1 > 0);
+    }
+}
+
+#[tokio::test]
+async fn missing_sealed_journal_is_refused_and_reported() {
+    let (dir, mut history) = (tempfile::tempdir().unwrap(), History::new());
+    let (from, mut ends) = (dir.path().join("db"), Vec::new());
+    let s = open_with(&dir, options());
+    for key in ["pA1", "pA2", "pA3"] {
+        history.insert(
+            key.into(),
+            vec![(write(&s, &[(key, Some("v"))]).await, Some("v".into()))],
+        );
+        let start = &std::fs::read(journal_of(&from)).unwrap()[..1 << 20];
+        ends.push(start.iter().rposition(|byte| *byte != 0).unwrap() + 1);
+    }
+    s.close().await.unwrap();
+    drop(s);
+    // A journal is sealed after 64 MB, so the test splits one into three instead.
+    let all = std::fs::read(journal_of(&from)).unwrap();
+    let parts = [&all[..ends[0]], &all[ends[0]..ends[1]], &all[ends[1]..1 << 20]];
+    let path = |number: usize| fjall_control::journal_path(&from, number as u64);
+    let restore = || (0..3).for_each(|number| std::fs::write(path(number), parts[number]).unwrap());
+    for (number, is_removed) in [(0, true), (0, false), (1, true), (1, false)] {
+        restore();
+        std::fs::write(path(number), []).unwrap();
+        if is_removed {
+            std::fs::remove_file(path(number)).unwrap();
+        }
+        let refusal = EmbeddedStore::open(&from, options()).err().unwrap().to_string();
+        assert!(refusal.contains("the previous journal was removed"), "{refusal}");
+        assert_eq!(salvage_and_check(&from, &history, &refusal).await.1, 1);
+    }
+    restore();
+    assert_eq!(
+        get_now(&open_with(&dir, options()), "pA1").await.unwrap(),
+        Some(b("v"))
     );
 }
 
@@ -233,6 +310,7 @@ async fn salvage_refuses_an_open_store_and_an_unsuitable_target() {
     assert!(refusal(&from, "new").contains("in use by another process"));
     s.close().await.unwrap();
     assert!(refusal(&from, "db/new/inner").contains("outside the damaged one"));
+    assert!(refusal(&from, "new/../db/new").contains("does not exist"));
     assert!(refusal(&from, ".").contains("not empty"));
     assert!(refusal(dir.path(), "new").contains("not an Ilmenite data directory"));
     assert!(!dir.path().join("new").exists() && !from.join("new").exists());

@@ -61,7 +61,7 @@ impl Journal {
                 all.push(writes, batch.mark, batch.seqno);
                 end = start + batch.len;
             }
-            if bytes[end..].iter().any(|byte| *byte != 0) {
+            if bytes.is_empty() || bytes[end..].iter().any(|byte| *byte != 0) {
                 all.damaged_end = Some(file);
             }
         }
