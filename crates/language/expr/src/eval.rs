@@ -55,6 +55,7 @@ impl Expr {
     pub fn eval_exact(&self, row: &[Datum], ctx: &EvalContext) -> Result<Datum> {
         let operand = |at: usize| self.args[at].eval_ref(row, ctx);
         let number = |at: usize| self.args[at].eval_for_number(row, ctx);
+        let decimal = |at: usize| self.args[at].eval_for_decimal(row, ctx);
         let integer = |at: usize| self.args[at].eval_for_integer(row, ctx);
         match &self.op {
             Op::Const { .. } | Op::Column { .. } | Op::Outer { .. } | Op::Param(_) => {
@@ -109,6 +110,9 @@ impl Expr {
                     return Ok(Datum::Int(result));
                 }
                 self.arith(*op, NumberKind::Int, &l, &r, ctx)
+            }
+            Op::Arith(op @ ArithOp::IntDiv, kind) => {
+                self.arith(*op, *kind, &*decimal(0)?, &*decimal(1)?, ctx)
             }
             Op::Arith(op, kind) => self.arith(*op, *kind, &*number(0)?, &*number(1)?, ctx),
             Op::Negate(kind) => arith::negate(self.target(), *kind, &*number(0)?, ctx),
@@ -191,9 +195,8 @@ impl Expr {
     fn converted(&self, target: &cast::CastTarget, row: &[Datum], ctx: &EvalContext) -> Result<Datum> {
         let x = &self.args[0];
         let from = match target {
-            cast::CastTarget::Double | cast::CastTarget::Float | cast::CastTarget::Decimal { .. } => {
-                x.eval_for_number(row, ctx)?
-            }
+            cast::CastTarget::Double | cast::CastTarget::Float => x.eval_for_number(row, ctx)?,
+            cast::CastTarget::Decimal { .. } => x.eval_for_decimal(row, ctx)?,
             cast::CastTarget::Time { .. } => x.coerce_temporal(x.eval_ref(row, ctx)?),
             _ => x.eval_ref(row, ctx)?,
         };

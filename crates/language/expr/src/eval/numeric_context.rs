@@ -6,11 +6,11 @@
 //! MySQL, only a CAST to an integer uses the string.
 //!
 //! A TEXT or BLOB column also has a conversion of its own. MySQL takes the leading number of its value and,
-//! unlike for other strings, raises no warning about the rest.
+//! unlike for other strings, raises no warning about the rest. Only a conversion to DECIMAL requires a number.
 
 use std::borrow::Cow;
 
-use ilmenite_error::Result;
+use ilmenite_error::{Error, Result};
 use ilmenite_kernel::context::EvalContext;
 use ilmenite_kernel::value;
 use ilmenite_types::{Datum, TypeCode};
@@ -76,21 +76,41 @@ impl Expr {
         ctx: &'a EvalContext,
     ) -> Result<Cow<'a, Datum>> {
         match self.is_text_column() {
-            true => self.leading_number(b".eE", row, ctx).map(Cow::Owned),
+            true => self.leading_number(b".eE", || Ok(()), row, ctx).map(Cow::Owned),
             false => self.eval_for_number(row, ctx),
         }
     }
 
+    /// Evaluates the expression like `eval_for_number`, for use as a decimal.
+    #[inline]
+    pub(crate) fn eval_for_decimal<'a>(
+        &'a self,
+        row: &'a [Datum],
+        ctx: &'a EvalContext,
+    ) -> Result<Cow<'a, Datum>> {
+        if !self.is_text_column() {
+            return self.eval_for_number(row, ctx);
+        }
+        let no_number = || ctx.lossy(Error::incorrect_value_for_column("DECIMAL", "0", "", -1));
+        self.leading_number(b"", no_number, row, ctx).map(Cow::Owned)
+    }
+
     /// Returns the leading number of a TEXT column, up to the first byte of `stops`. The result is a string,
-    /// so that exact arithmetic gets all its digits.
-    fn leading_number(&self, stops: &[u8], row: &[Datum], ctx: &EvalContext) -> Result<Datum> {
+    /// so that exact arithmetic gets all its digits. If there is no number, it calls `no_number` and returns 0.
+    fn leading_number(
+        &self,
+        stops: &[u8],
+        no_number: impl FnOnce() -> Result<()>,
+        row: &[Datum],
+        ctx: &EvalContext,
+    ) -> Result<Datum> {
         let value = self.eval_ref(row, ctx)?;
         let Datum::Bytes(text) = &*value else {
             return Ok(value.into_owned());
         };
         let before_stop = text.iter().take_while(|byte| !stops.contains(byte)).count();
         Ok(Datum::Bytes(match value::double_prefix(&text[..before_stop]).1 {
-            0 => (&b"0"[..]).into(),
+            0 => no_number().map(|()| (&b"0"[..]).into())?,
             len => text.slice(..len),
         }))
     }
@@ -143,7 +163,7 @@ impl Expr {
                 };
                 Ok(extreme.map_or(Datum::Null, Datum::Double))
             }
-            _ if self.is_text_column() => self.leading_number(b"", row, ctx),
+            _ if self.is_text_column() => self.leading_number(b"", || Ok(()), row, ctx),
             _ => match self.hex_number() {
                 Some(number) => Ok(Datum::UInt(number)),
                 None => self.behind_text().unwrap_or(self).eval_exact(row, ctx),
