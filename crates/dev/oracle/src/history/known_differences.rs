@@ -24,7 +24,24 @@ pub(super) async fn different_outcome(
         ) if sql.contains("timestamp NOT NULL") => {
             Some("MySQL replaces NULL with the current time when a TIMESTAMP becomes NOT NULL")
         }
+        (Outcome::Error { code: 1292, text }, _) if has_two_bytes_after_its_number(text) => {
+            Some("MySQL takes a VARCHAR as a number without a warning if exactly two bytes follow the number")
+        }
+        (Outcome::Error { code, text }, _)
+            if sql.contains("MODIFY ")
+                && misfit_column(table, *code, text).is_some_and(Column::is_virtual) =>
+        {
+            let copied = reference.run("ALTER TABLE t FORCE, ALGORITHM = COPY").await;
+            matches!(copied, Outcome::Error { code: theirs, .. } if theirs == *code).then_some(
+                "MySQL changes an input of a virtual column in place, and leaves a row that it rejects",
+            )
+        }
         (Outcome::Error { .. }, _) => None,
+        (_, Outcome::Error { code: 3819, .. }) if sql.starts_with("ALTER") && sql.contains(" CHECK (") => {
+            reference.run("SET sql_mode = ''").await;
+            succeeded(&reference.run(sql).await)
+                .then_some("MySQL counts a warning as a violation when it validates a CHECK in strict mode")
+        }
         (_, Outcome::Error { code: 1101, .. }) if sql.contains("SET DEFAULT NULL") => {
             Some("MySQL refuses SET DEFAULT NULL for a TEXT column, whose default is NULL anyway")
         }
@@ -47,14 +64,7 @@ pub(super) async fn different_outcome(
                 && MISFITS.contains(code)
                 && table.columns.iter().any(Column::is_virtual) =>
         {
-            if succeeds_without_row_images(sql, reference).await {
-                return Some(
-                    "MySQL's binary log revalidates a virtual column that an UPDATE does not affect",
-                );
-            }
-            accepts_updated_rows(sql, table, reference)
-                .await
-                .then_some(OLD_ROW_MISFITS)
+            update_of_misfit_row(sql, table, reference).await
         }
         (_, Outcome::Error { code: 1067, text }) if has_position_as_default(sql, table, text) => {
             Some("Ilmenite accepts a member's position as the default of an ENUM or SET column")
@@ -84,19 +94,45 @@ async fn succeed_on_empty_copy(statements: &[&str], reference: &mut Client) -> b
     succeeds
 }
 
-/// Returns whether MySQL accepts the rows that an UPDATE produces, if they are inserted as new rows.
-async fn accepts_updated_rows(sql: &str, table: &ParsedTableDefinition, reference: &mut Client) -> bool {
+/// Returns an explanation if MySQL rejects an UPDATE only because of a virtual column that did not fit before.
+async fn update_of_misfit_row(
+    sql: &str,
+    table: &ParsedTableDefinition,
+    reference: &mut Client,
+) -> Option<&'static str> {
+    if succeeds_without_row_images(sql, reference).await {
+        return Some("MySQL's binary log revalidates a virtual column that an UPDATE does not affect");
+    }
     let condition = sql
         .rsplit_once(" WHERE ")
         .map_or("TRUE", |(_, condition)| condition);
-    let base = table.columns.iter().filter(|column| !column.is_generated());
-    let columns = Vec::from_iter(base.map(|column| column.name.as_str())).join(", ");
+    let (generated, base): (Vec<_>, Vec<_>) = table.columns.iter().partition(|column| column.is_generated());
+    let columns = Vec::from_iter(base.iter().map(|column| column.name.as_str())).join(", ");
     let statements: [&str; 3] = [
         &format!("CREATE TABLE updated SELECT {columns} FROM t WHERE {condition}"),
         &sql.replacen("UPDATE t ", "UPDATE updated ", 1),
         &format!("INSERT INTO empty_copy ({columns}) SELECT * FROM updated"),
     ];
-    succeed_on_empty_copy(&statements, reference).await
+    if succeed_on_empty_copy(&statements, reference).await {
+        return Some(OLD_ROW_MISFITS);
+    }
+    let assigned = format!("`{}`", sql.strip_prefix("UPDATE t SET ")?.split(' ').next()?);
+    let is_input = generated
+        .iter()
+        .any(|column| column.definition.contains(&assigned));
+    (!is_input && succeed_on_empty_copy(&statements[..2], reference).await)
+        .then_some("MySQL recomputes an indexed virtual column that an UPDATE does not affect")
+}
+
+/// Returns whether the string in a truncation error has exactly two bytes after its leading digits.
+fn has_two_bytes_after_its_number(error: &str) -> bool {
+    let value = error.strip_prefix("Truncated incorrect DOUBLE value: '");
+    let rest = value.and_then(|value| {
+        value
+            .trim_start_matches(|c: char| c.is_ascii_digit())
+            .strip_suffix('\'')
+    });
+    rest.is_some_and(|rest| rest.len() == 2)
 }
 
 /// Returns whether MySQL accepts a statement if it needs no row images for its binary log.
