@@ -9,12 +9,20 @@ struct Refusal {
     applies: fn(&str) -> bool,
 }
 
-const PERMITTED: [Refusal; 1] = [Refusal {
-    code: 8200,
-    message: "in a statement that renames columns that it depends on",
-    // The limit concerns a new expression with a name that passes from one column to another.
-    applies: |sql| sql.matches("RENAME COLUMN ").count() > 1 && sql.contains(" ADD "),
-}];
+const PERMITTED: [Refusal; 2] = [
+    Refusal {
+        code: 8200,
+        message: "in a statement that renames columns that it depends on",
+        // The limit concerns a new expression with a name that passes from one column to another.
+        applies: |sql| sql.matches("RENAME COLUMN ").count() > 1 && sql.contains(" ADD "),
+    },
+    Refusal {
+        code: 8200,
+        // Several histories share a server, so another one may be running a backup.
+        message: "earlier partitioning while a running BACKUP or EXPORT retains the rows",
+        applies: |sql| sql.ends_with("REMOVE PARTITIONING"),
+    },
+];
 
 /// Returns an explanation if Ilmenite may reject `sql` with this error. The reference server then skips the
 /// statement, and the table must be unchanged.
