@@ -7,6 +7,7 @@ mod aged;
 mod fulltext;
 mod import;
 mod limit;
+mod orders;
 mod schema_changes;
 mod sysbench;
 mod testbed;
@@ -61,6 +62,8 @@ pub(crate) struct AllArgs {
 enum Section {
     Index,
     Modify,
+    Orders,
+    UuidOrders,
     Fulltext,
     UnderLoad,
     Sysbench,
@@ -77,7 +80,9 @@ impl Section {
 
     fn includes(self, system: System) -> bool {
         match system {
-            System::Ilmenite | System::Mysql => true,
+            System::Ilmenite => true,
+            _ if matches!(self, Section::Orders | Section::UuidOrders) => system == System::Postgres,
+            System::Mysql => true,
             System::Mariadb => self != Section::Aged,
             System::Postgres => matches!(
                 self,
@@ -91,6 +96,8 @@ impl Section {
         match self {
             Section::Index => schema_changes::add_index(testbed).await,
             Section::Modify => schema_changes::modify_column(testbed).await,
+            Section::Orders => orders::measure(testbed, orders::Origin::Import).await,
+            Section::UuidOrders => orders::measure(testbed, orders::Origin::Dml).await,
             Section::Fulltext => fulltext::measure(testbed).await,
             Section::UnderLoad => under_load::measure(testbed).await,
             Section::Sysbench => sysbench::measure(testbed).await,

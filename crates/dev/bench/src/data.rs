@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 
 /// The name that sysbench expects of its first table.
 pub(crate) const TABLE: &str = "sbtest1";
+/// The clause that gives a column MySQL's default collation.
+pub(crate) const UNICODE_COLLATION: &str = "COLLATE utf8mb4_0900_ai_ci";
 
 /// A table's definition in MySQL's dialect, and its rows.
 pub(crate) struct Table {
@@ -66,7 +68,7 @@ impl Table {
 }
 
 /// Hashes a number over all 64 bits, using the splitmix64 finalizer.
-fn mix(n: u64) -> u64 {
+pub(crate) fn mix(n: u64) -> u64 {
     let mut z = n.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -15,7 +15,7 @@ use ilmenite_oracle::Mysqld;
 use rustix::process::Signal;
 use tokio::process::Command;
 
-use crate::data::Table;
+use crate::data::{Table, UNICODE_COLLATION};
 use crate::machine;
 use crate::process::{self, Server, say};
 use session::Session;
@@ -128,16 +128,35 @@ impl Database {
         Ok(format!("{} {number}", self.name))
     }
 
+    /// Creates or replaces an empty table, whose columns are defined in MySQL's dialect.
+    pub(crate) async fn create(&mut self, name: &str, columns: &str) -> Result<(), String> {
+        let columns = match self.system {
+            System::Postgres | System::Duckdb => columns
+                .replace(" AUTO_INCREMENT", "")
+                .replace(" DATETIME", " TIMESTAMP")
+                .replace(" JSON", " JSONB")
+                .replace(UNICODE_COLLATION, "COLLATE \"und-x-icu\""),
+            _ => columns.into(),
+        };
+        self.run(&format!("DROP TABLE IF EXISTS {name}")).await?;
+        self.run(&format!("CREATE TABLE {name} ({columns})"))
+            .await
+            .map(drop)
+    }
+
+    pub(crate) async fn drop_index(&mut self, index: &str, table: &str) -> Result<(), String> {
+        let sql = match self.system {
+            System::Postgres => format!("DROP INDEX {index}; CHECKPOINT"),
+            _ => format!("DROP INDEX {index} ON {table}"),
+        };
+        self.run(&sql).await.map(drop)
+    }
+
     /// Creates or replaces a table, fills it and analyzes it. Returns the seconds spent on loading the rows
     /// and building the indexes.
     pub(crate) async fn load(&mut self, table: &Table) -> Result<f64, String> {
         let (name, file) = (&table.name, quoted(&table.file.to_string_lossy()));
-        let columns = match self.system {
-            System::Postgres | System::Duckdb => table.columns.replace(" AUTO_INCREMENT", ""),
-            _ => table.columns.clone(),
-        };
-        self.run(&format!("DROP TABLE IF EXISTS {name}")).await?;
-        self.run(&format!("CREATE TABLE {name} ({columns})")).await?;
+        self.create(name, &table.columns).await?;
         let mut statements = Vec::from_iter(
             table
                 .indexes
@@ -168,7 +187,7 @@ impl Database {
     }
 
     /// Does the maintenance that would otherwise run during a later measurement.
-    async fn analyze(&mut self, table: &str) -> Result<(), String> {
+    pub(crate) async fn analyze(&mut self, table: &str) -> Result<(), String> {
         match self.system {
             System::Postgres => {
                 self.run(&format!("VACUUM ANALYZE {table}")).await?;

@@ -50,11 +50,7 @@ pub(super) async fn add_index(testbed: &mut Testbed) -> Result<SectionReport, St
                     seconds = database.run(&statement).await?;
                 }
                 samples.add(title, &format!("{}{suffix}", database.name), seconds);
-                let drop = match database.system {
-                    System::Postgres => "DROP INDEX built; CHECKPOINT".into(),
-                    _ => format!("DROP INDEX built ON {TABLE}"),
-                };
-                database.run(&drop).await?;
+                database.drop_index("built", TABLE).await?;
             }
         }
         limit::measure(testbed, &table, rows * entry_bytes, title, &mut samples).await?;
