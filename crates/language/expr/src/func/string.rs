@@ -105,10 +105,13 @@ fn count_chars(s: &[u8]) -> usize {
 
 /// Converts case one character at a time, regardless of context. A character is unchanged unless it maps to a
 /// single character in the same character set, so ß stays ß.
-fn in_case(a: &Args<'_>, other: fn(char) -> Option<char>) -> Result<Datum> {
+fn in_case(a: &Args<'_>, ascii: fn(&[u8]) -> Vec<u8>, other: fn(char) -> Option<char>) -> Result<Datum> {
     let s = arg!(a.text(0));
     if a.is_binary(0) {
         return text(s);
+    }
+    if s.is_ascii() {
+        return text(ascii(&s));
     }
     let charset = a.expr.ty.charset();
     let changed = |c: char| {
@@ -125,13 +128,13 @@ fn in_case(a: &Args<'_>, other: fn(char) -> Option<char>) -> Result<Datum> {
 }
 
 fn upper(a: &Args<'_>) -> Result<Datum> {
-    in_case(a, |c| {
+    in_case(a, <[u8]>::to_ascii_uppercase, |c| {
         Some(c.to_uppercase()).filter(|upper| upper.len() == 1)?.next()
     })
 }
 
 fn lower(a: &Args<'_>) -> Result<Datum> {
-    in_case(a, |c| c.to_lowercase().next())
+    in_case(a, <[u8]>::to_ascii_lowercase, |c| c.to_lowercase().next())
 }
 
 /// A view of a string as a sequence of characters. It stores no offset index, because strings can be long.
