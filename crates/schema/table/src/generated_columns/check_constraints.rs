@@ -16,9 +16,12 @@ pub struct CheckConstraintValidator {
     /// The constraints, with their names.
     checks: Vec<(String, TableExpr)>,
     extender: RowExtender,
-    /// The decoder for all of the table's columns.
+    /// The decoder for the columns that the constraints read. `positions` holds their positions in the table.
     decoder: RowDecoder,
+    positions: Vec<usize>,
+    values: Vec<Datum>,
     table: TableInfo,
+    /// A value for each of the table's columns. The columns that no constraint reads remain NULL.
     row: Vec<Datum>,
     context: EvalContext,
 }
@@ -60,13 +63,19 @@ impl CheckConstraintValidator {
         let extender = RowExtender::new(table, |column| {
             is_computed_on_read(column) && is_read(column.offset)
         })?;
-        let columns = table.columns.iter().map(row_column).collect::<Result<Vec<_>>>()?;
+        let positions = Vec::from_iter((0..table.columns.len()).filter(|at| is_read(*at)));
+        let columns = positions
+            .iter()
+            .map(|at| row_column(&table.columns[*at]))
+            .collect::<Result<Vec<_>>>()?;
         Ok(Some(CheckConstraintValidator {
             extender,
             decoder: RowDecoder::new(&columns, &handle_layout(table)?)?,
             checks,
             table: table.clone(),
-            row: Vec::new(),
+            positions,
+            values: Vec::new(),
+            row: vec![Datum::Null; table.columns.len()],
             context: EvalContext::for_tables(),
         }))
     }
@@ -78,8 +87,11 @@ impl CheckConstraintValidator {
         handle: HandleRef<'_>,
     ) -> Result<Option<CheckConstraintViolation>> {
         let stored = self.extender.extended(stored, handle)?;
-        self.row.clear();
-        self.decoder.decode(&stored, handle, None, &mut self.row)?;
+        self.values.clear();
+        self.decoder.decode(&stored, handle, None, &mut self.values)?;
+        for (at, value) in self.positions.iter().zip(self.values.drain(..)) {
+            self.row[*at] = value;
+        }
         for (name, compiled) in &self.checks {
             if compiled.expr.eval_bool(&self.row, &self.context)? == Some(false) {
                 let text = |at: &usize| {
