@@ -27,15 +27,6 @@ pub(super) async fn different_outcome(
         (Outcome::Error { code: 1292, text }, _) if has_two_bytes_after_its_number(text) => {
             Some("MySQL takes a VARCHAR as a number without a warning if exactly two bytes follow the number")
         }
-        (Outcome::Error { code, text }, _)
-            if sql.contains("MODIFY ")
-                && misfit_column(table, *code, text).is_some_and(Column::is_virtual) =>
-        {
-            let copied = reference.run("ALTER TABLE t FORCE, ALGORITHM = COPY").await;
-            matches!(copied, Outcome::Error { code: theirs, .. } if theirs == *code).then_some(
-                "MySQL changes an input of a virtual column in place, and leaves a row that it rejects",
-            )
-        }
         (Outcome::Error { .. }, _) => None,
         (_, Outcome::Error { code: 3819, .. }) if sql.starts_with("ALTER") && sql.contains(" CHECK (") => {
             reference.run("SET sql_mode = ''").await;
@@ -49,15 +40,6 @@ pub(super) async fn different_outcome(
             if sql.starts_with("DELETE") && table.columns.iter().any(Column::is_virtual) =>
         {
             Some("MySQL cannot delete a row for which a virtual column raises a warning")
-        }
-        (_, Outcome::Error { code, text })
-            if sql.starts_with("REPLACE")
-                && misfit_column(table, *code, text).is_some_and(Column::is_virtual) =>
-        {
-            let replace = sql.replacen("INTO t ", "INTO empty_copy ", 1);
-            succeed_on_empty_copy(&[&replace], reference)
-                .await
-                .then_some(OLD_ROW_MISFITS)
         }
         (_, Outcome::Error { code, .. })
             if sql.starts_with("UPDATE")
@@ -80,9 +62,6 @@ pub(super) async fn different_outcome(
         _ => None,
     }
 }
-
-const OLD_ROW_MISFITS: &str =
-    "MySQL cannot change a row whose virtual column does not fit, even to a valid row";
 
 /// Returns whether MySQL accepts statements that write to `empty_copy`, which is `t` without its old rows.
 async fn succeed_on_empty_copy(statements: &[&str], reference: &mut Client) -> bool {
@@ -114,7 +93,7 @@ async fn update_of_misfit_row(
         &format!("INSERT INTO empty_copy ({columns}) SELECT * FROM updated"),
     ];
     if succeed_on_empty_copy(&statements, reference).await {
-        return Some(OLD_ROW_MISFITS);
+        return Some("MySQL cannot change a row whose virtual column does not fit, even to a valid row");
     }
     let assigned = format!("`{}`", sql.strip_prefix("UPDATE t SET ")?.split(' ').next()?);
     let is_input = generated
