@@ -25,6 +25,7 @@
 
 mod agg;
 mod build;
+mod collation_use;
 pub mod declared_type;
 mod detach;
 mod display;

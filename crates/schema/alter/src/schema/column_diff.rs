@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use ilmenite_catalog::{ColumnId, ColumnInfo, IndexInfo, SchemaState, TableInfo};
 use ilmenite_codec::ColumnCodec;
-use ilmenite_table::{handle_layout, is_in_handle};
+use ilmenite_table::{ExprOwner, TableExpr, handle_layout, is_in_handle};
 use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
 use super::expressions::condition_reads;
@@ -41,7 +41,7 @@ pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<Ta
         .collect();
     let numbered = before.row_numbering.map(|numbering| numbering.column);
     let gets_new_values = |id| numbered == Some(id) || before.restored_from(id).is_some();
-    let differing = differing_columns(&pairs, &gets_new_values);
+    let differing = differing_columns(after, &pairs, &gets_new_values);
     let read = &names_read(before)? | &names_read(after)?;
     let leaves_key = leaves_clustered_key(before, after);
     let handle = handle_layout(before)?;
@@ -54,7 +54,7 @@ pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<Ta
         if new.is_virtual() && !has_dependents {
             changes.push(ColumnDiff {
                 needs_validation: false,
-                needs_shadow: may_become_invalid(old, new, &differing),
+                needs_shadow: may_become_invalid(old, new) || differing.affects(after, new),
                 old: old.clone(),
                 new,
             });
@@ -69,7 +69,7 @@ pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<Ta
         let rewrites = !is_key && (!keeps_values(old_type, new_type) || !new_codec.has_cells_of(&old_codec));
         let needs_validation =
             (new_type.is_not_null() && !old_type.is_not_null()) || !new_type.holds_all_of(old_type);
-        let differs = differing.contains(&new.name.lower);
+        let differs = differing.all.contains(&new.name.lower);
         changes.push(ColumnDiff {
             needs_validation,
             needs_shadow: rewrites
@@ -86,18 +86,18 @@ pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<Ta
             new,
         });
     }
+    let differing = differing.all;
     Ok(TableColumnDiff { changes, differing })
 }
 
-/// Returns whether a new type can make the value of a virtual column incomputable, or too large for the column.
+/// Returns whether a virtual column's own new type can make its value too large for the column.
 /// As in MySQL, a new expression alone is validated only on request.
-fn may_become_invalid(old: &ColumnInfo, new: &ColumnInfo, differing: &BTreeSet<String>) -> bool {
+fn may_become_invalid(old: &ColumnInfo, new: &ColumnInfo) -> bool {
     let (old_type, new_type) = (&old.field_type, &new.field_type);
     let has_new_expression = old.generated.expression != new.generated.expression;
     (new_type.is_not_null() && !old_type.is_not_null())
         || !new_type.holds_all_of(old_type)
         || (has_new_expression && !old_type.holds_all_of(new_type))
-        || new.generated.reads.keys().any(|name| differing.contains(name))
 }
 
 /// Returns whether an index has a prefix of the column before the change, and the whole column after it.
@@ -198,31 +198,66 @@ fn names_read(table: &TableInfo) -> Result<BTreeSet<String>> {
     Ok(read)
 }
 
-/// Returns the names of the columns that may evaluate differently after the change: columns whose new type
-/// behaves differently in expressions, generated columns with a new expression or a wider type, columns whose
-/// values the job numbers or restores, and all columns computed from these.
+/// The names of the columns that may evaluate differently after a change.
+#[derive(Default)]
+struct DifferingColumns {
+    all: BTreeSet<String>,
+    /// Those that differ in more than their collation.
+    by_value: BTreeSet<String>,
+}
+
+impl DifferingColumns {
+    /// Returns whether the change of its inputs can change the value of a generated column of `table`.
+    fn affects(&self, table: &TableInfo, column: &ColumnInfo) -> bool {
+        let reads_any =
+            |names: &BTreeSet<String>| column.generated.reads.keys().any(|name| names.contains(name));
+        // Recomputing such a column would only reject the rows that `INSERT IGNORE` stored with a clipped value.
+        let keeps_its_values = || {
+            let owner = ExprOwner::Column(&column.name.original);
+            column.is_virtual()
+                && TableExpr::new(table, &column.generated.expression, owner)
+                    .is_ok_and(|compiled| compiled.expr.ignores_collations())
+        };
+        reads_any(&self.by_value) || (reads_any(&self.all) && !keeps_its_values())
+    }
+}
+
+/// Finds the columns whose new type behaves differently in expressions, generated columns with a new expression
+/// or a wider type, columns whose values the job numbers or restores, and all columns computed from these.
 fn differing_columns(
+    after: &TableInfo,
     pairs: &[(&ColumnInfo, &ColumnInfo)],
     gets_new_values: &dyn Fn(ColumnId) -> bool,
-) -> BTreeSet<String> {
-    let mut differing = BTreeSet::new();
+) -> DifferingColumns {
+    let mut differing = DifferingColumns::default();
     loop {
-        let previous_count = differing.len();
+        let previous_counts = (differing.all.len(), differing.by_value.len());
         for (old, new) in pairs {
-            let differs = !evaluates_alike(&old.field_type, &new.field_type)
+            let (old_type, new_type) = (&old.field_type, &new.field_type);
+            let is_alike = evaluates_alike(old_type, new_type);
+            let differs_by_value = !(is_alike || differs_only_in_collation(old_type, new_type))
                 || gets_new_values(old.id)
                 || (new.is_generated() && old.generated.expression != new.generated.expression)
-                || (new.is_generated() && accepts_more_values(&old.field_type, &new.field_type))
-                || (new.is_generated() && old.field_type.rounds_differently(&new.field_type))
-                || new.generated.reads.keys().any(|name| differing.contains(name));
-            if differs {
-                differing.insert(new.name.lower.clone());
+                || (new.is_generated() && accepts_more_values(old_type, new_type))
+                || (new.is_generated() && old_type.rounds_differently(new_type))
+                || differing.affects(after, new);
+            if differs_by_value {
+                differing.by_value.insert(new.name.lower.clone());
+            }
+            if differs_by_value || !is_alike {
+                differing.all.insert(new.name.lower.clone());
             }
         }
-        if differing.len() == previous_count {
+        if (differing.all.len(), differing.by_value.len()) == previous_counts {
             return differing;
         }
     }
+}
+
+fn differs_only_in_collation(old: &FieldType, new: &FieldType) -> bool {
+    let mut recollated = old.clone();
+    recollated.collation = new.collation;
+    old.is_string() && old.charset().name == new.charset().name && evaluates_alike(&recollated, new)
 }
 
 /// Returns whether a generated column's new type accepts values that its old type clipped, so that
