@@ -67,9 +67,17 @@ pub async fn may_delete(store: &StoreRef, ranges: &[(&[u8], &KeyRange)]) -> Resu
     Ok(times.into_iter().map(is_unread).collect())
 }
 
-/// Returns the timestamp of the oldest snapshot that a backup or an export holds.
-pub async fn oldest_reader(store: &StoreRef) -> Result<Option<Timestamp>, RowError> {
-    oldest_hold(store, |id| id.starts_with(HOLD_PREFIX)).await
+/// Returns whether a backup or an export delays the deletion that has this id in [`may_delete`].
+pub async fn is_delayed_by_backup(store: &StoreRef, id: &[u8]) -> Result<bool, RowError> {
+    let Some(oldest) = oldest_hold(store, |id| id.starts_with(HOLD_PREFIX)).await? else {
+        return Ok(false);
+    };
+    let key = Bytes::from([PREFIX, id].concat());
+    Ok(match store.get(&key, store.timestamp().await?).await? {
+        Some(raw) => oldest <= rows::decode::<PendingDeletion>(&key, &raw)?.since,
+        // The deletion will be recorded with a later time than that of every current hold.
+        None => true,
+    })
 }
 
 async fn oldest_hold(store: &StoreRef, has_id: fn(&str) -> bool) -> Result<Option<Timestamp>, RowError> {

@@ -206,7 +206,7 @@ impl Step<'_> {
             let deleted = &stored.value.range;
             let overlaps = |range: &KeyRange| deleted.start < range.end && range.start < deleted.end;
             if ranges.iter().any(overlaps) {
-                if pending_deletion::oldest_reader(self.txn.store()).await?.is_some() {
+                if pending_deletion::is_delayed_by_backup(self.txn.store(), &stored.key).await? {
                     return Err(DdlError::unsupported(
                         "return to the table's earlier partitioning while a running BACKUP or EXPORT \
                          retains the rows of that layout; try again after it finishes",

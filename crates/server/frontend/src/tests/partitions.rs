@@ -3,7 +3,9 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ilmenite_catalog::{BINARY_LOG_HOLD, pending_deletion};
 use ilmenite_session::SessionContext;
+use ilmenite_store::GcHold;
 use ilmenite_testkit::by_tier;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -564,4 +566,38 @@ async fn compare_with_unpartitioned_copy(columns: &str, indexes: [&str; 3]) {
         assert_eq!(answers[0], answers[1], "{text} (round {round}, seed {seed})");
     }
     node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_backup_that_retains_the_old_rows_prevents_removing_the_partitioning() {
+    const REMOVE: &str = "ALTER TABLE t REMOVE PARTITIONING";
+    let node = Node::open().await;
+    let (s, store) = (&mut node.session(), node.engine.catalog.store());
+    let hold = async |id: &str| {
+        let (id, ts) = (id.to_owned(), store.timestamp().await.unwrap());
+        store.set_gc_hold(GcHold { id, ts }).await.unwrap();
+        ts
+    };
+    ok(s, "CREATE TABLE t (id INT PRIMARY KEY)").await;
+    ok(s, "INSERT INTO t VALUES (1), (2)").await;
+    let backup = format!("{}1", pending_deletion::HOLD_PREFIX);
+    hold(&backup).await;
+    // This hold keeps the deletion of the old rows pending after the first backup.
+    let before = hold(BINARY_LOG_HOLD).await;
+    ok(s, "ALTER TABLE t PARTITION BY HASH (id) PARTITIONS 2").await;
+    assert_eq!(fails(s, REMOVE).await, 8200);
+    let recorded = async {
+        while pending_deletion::since(store, before).await.unwrap().is_empty() {
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
+    };
+    let limit = std::time::Duration::from_secs(60);
+    tokio::time::timeout(limit, recorded).await.unwrap();
+    assert_eq!(fails(s, REMOVE).await, 8200);
+
+    hold(&backup).await;
+    ok(s, &format!("EXPLAIN {REMOVE}")).await;
+    store.release_gc_hold(BINARY_LOG_HOLD).await.unwrap();
+    ok(s, REMOVE).await;
+    assert_eq!(rows(s, "SELECT COUNT(*) FROM t").await, ["2"]);
 }
