@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use ilmenite_testkit::by_tier;
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error, Opts, Params};
 use rand::rngs::StdRng;
@@ -87,7 +88,7 @@ struct WorkloadOperation {
 }
 
 /// The timing settings of a workload's writers.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct WorkloadTiming {
     /// The pause between two statements or transactions.
     pub rest: Duration,
@@ -129,7 +130,11 @@ impl Writer {
             next_id,
             pending: Vec::new(),
             given_up: Vec::new(),
-            pace: WorkloadTiming::default(),
+            // Unpaced writers would take the CPU from the other tests while their job waits for a lease.
+            pace: WorkloadTiming {
+                rest: by_tier(Duration::from_millis(40), Duration::ZERO),
+                outage: Duration::ZERO,
+            },
             acknowledged: 0,
             retried: 0,
         }

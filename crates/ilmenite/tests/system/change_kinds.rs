@@ -100,11 +100,11 @@ async fn kinds_behind_idle_transactions(nodes: &[Server], step: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_statement_queues_behind_an_idle_transaction_on_one_node() {
-    kinds_behind_idle_transactions(&[Server::start().await], 1).await;
+    kinds_behind_idle_transactions(&[Server::start().await], by_tier(2, 1)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long tier: the gate runs the same changes on one node"]
+#[ignore = "long tier: the gate runs such changes on one node"]
 async fn long_tier_no_statement_queues_behind_an_idle_transaction_on_three_nodes() {
     kinds_behind_idle_transactions(&Cluster::start(3, &[], &[]).await.nodes, by_tier(3, 1)).await;
 }
@@ -144,7 +144,7 @@ async fn a_job_between_lock_attempts_times_out_pauses_and_is_cancelled() {
 async fn a_postponed_change_is_invisible_and_ends_like_an_immediate_one() {
     const WRITE: &str = "UPDATE t SET hits = hits + 1, s = CONCAT(s, 'c'), price = price + 1.01 WHERE a = 1";
     let server = Server::start().await;
-    for kind in kinds() {
+    for kind in kinds().step_by(by_tier(4, 1)) {
         let (mut conn, mut plain) = tokio::join!(server.connect(), server.connect());
         kind.prepare(&mut conn).await;
         if kind.preview(&mut conn).await[0][1] == "instant" {

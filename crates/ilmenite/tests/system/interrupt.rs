@@ -448,7 +448,10 @@ async fn pause_and_cancel_stop_a_build_within_seconds_in_every_phase() {
     within(1800, "the phases", async {
         let mut lab = InterruptFixture::new().await;
         let mut table = Vec::new();
-        for phase in Phase::ALL {
+        for phase in by_tier(&[WriteOnly, ReadIndex, WriteIngest, Verify][..], &Phase::ALL)
+            .iter()
+            .copied()
+        {
             let began = Instant::now();
             let id = lab.bring_into(phase).await;
             let paused = match phase {

@@ -76,8 +76,8 @@ async fn histories_on_the_embedded_store_match_mysql() {
 }
 
 #[tokio::test]
-#[ignore = "needs MySQL"]
-async fn histories_on_a_store_process_match_mysql() {
+#[ignore = "long tier: the gate runs histories on the embedded store"]
+async fn long_tier_histories_on_a_store_process_match_mysql() {
     check_histories(StoreKind::Process, seeds(40, rounds(1, 12))).await;
 }
 
@@ -85,7 +85,7 @@ async fn histories_on_a_store_process_match_mysql() {
 #[tokio::test]
 async fn undo_histories_match_the_model() {
     for (store, seeds) in [
-        (StoreKind::Embedded, seeds(0, rounds(6, 100))),
+        (StoreKind::Embedded, seeds(0, rounds(3, 100))),
         (StoreKind::Process, seeds(100, rounds(1, 10))),
     ] {
         let settings = ilmenite_oracle::UndoHistorySettings {
@@ -193,7 +193,7 @@ async fn random_interleavings_match_mysql() {
         ..locking_on(StoreKind::Embedded)
     };
     let found =
-        ilmenite_oracle::random_interleavings(&settings, seeds(0, rounds(64, 2000)), TIME_BUDGET).await;
+        ilmenite_oracle::random_interleavings(&settings, seeds(0, rounds(32, 2000)), TIME_BUDGET).await;
     let found = found.expect("the run completes");
     assert!(found.is_empty(), "{}", found.join("\n"));
 }

@@ -19,6 +19,7 @@ use ilmenite_sim::settings::Settings;
 use ilmenite_sim::sim::Sim;
 use ilmenite_sim::table;
 use ilmenite_sim::world::SimCommitFault;
+use ilmenite_testkit::by_tier;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
@@ -103,7 +104,7 @@ fn owner(sim: &Sim) -> Arc<Node> {
 /// unacknowledged. Guards against a lost schema version acknowledgement stalling the job.
 #[test]
 fn lost_or_delayed_commits_do_not_fail_a_job() {
-    for prefix in [
+    for (nth, prefix) in [
         "i/mdl/",
         "i/sync/",
         "i/task/t/",
@@ -113,12 +114,17 @@ fn lost_or_delayed_commits_do_not_fail_a_job() {
         "i/task/n/",
         "i/ddl/job/",
         "i/node/",
-    ] {
-        for mishap in [
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let mishaps = [
             SimCommitFault::ReplyLost,
             SimCommitFault::Lost,
             SimCommitFault::Late(Duration::from_secs(1)),
-        ] {
+        ];
+        // The fast tier gives each kind of metadata one of the faults.
+        for mishap in mishaps.into_iter().cycle().skip(nth).take(by_tier(1, 3)) {
             course(Settings::still(3, 300), |sim| async move {
                 let node = owner(&sim);
                 sim.world.plan_mishap(prefix.as_bytes(), 3, mishap);

@@ -139,8 +139,8 @@ impl Supervisor {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs MySQL"]
-async fn migration_loses_no_write_when_the_server_crashes_at_every_failpoint() {
+#[ignore = "long tier: the gate crashes a migration during its copy and its switches"]
+async fn long_tier_migration_loses_no_write_when_the_server_crashes_at_every_failpoint() {
     let mut pair = ServerPair::start(&[]).await;
     let mut mysql = pair.connect_mysql().await;
     run_all(

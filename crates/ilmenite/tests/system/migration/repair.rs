@@ -67,8 +67,8 @@ async fn end_throttling(new: &mut Conn) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs MySQL"]
-async fn busy_tables_are_copied_again_while_the_others_keep_following() {
+#[ignore = "long tier: the gate copies idle tables again"]
+async fn long_tier_busy_tables_are_copied_again_while_the_others_keep_following() {
     let pair = ServerPair::start(&[]).await;
     let (old, new) = (
         &mut pair.connect_mysql().await,

@@ -162,8 +162,8 @@ fn assert_different(printed: &str, object: &str, part: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs MySQL"]
-async fn every_planted_difference_is_named() {
+#[ignore = "long tier: the gate plants differences in rows"]
+async fn long_tier_every_planted_difference_is_named() {
     let pair = ServerPair::start(&[]).await;
     let (old, new) = (
         &mut pair.connect_mysql().await,

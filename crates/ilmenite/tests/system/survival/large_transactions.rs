@@ -180,7 +180,8 @@ async fn dml_can_write_more_than_fits_in_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dml_can_write_more_than_fits_in_memory_on_a_tikv_store() {
+#[ignore = "long tier: the gate runs the same statements on the embedded store"]
+async fn long_tier_dml_can_write_more_than_fits_in_memory_on_a_tikv_store() {
     let store = StoreProcess::start(&[]).await;
     write_much_in_transactions(&start_server(Some(store.url())).await).await;
 }

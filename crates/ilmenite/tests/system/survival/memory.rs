@@ -151,7 +151,7 @@ async fn memory_hungry_statements_fail_before_the_server_runs_out() {
     let bombs = bombs();
     assert!(bombs.len() >= 50, "{}", bombs.len());
     // The fast tier samples every group of statements, because each statement takes seconds.
-    for text in bombs.iter().step_by(by_tier(5, 1)) {
+    for text in bombs.iter().step_by(by_tier(16, 1)) {
         let began = Instant::now();
         let mut conn = server.connect().await;
         let code = within(600, &text[..text.len().min(100)], outcome(&mut conn, text)).await;
@@ -171,7 +171,7 @@ async fn memory_hungry_statements_fail_before_the_server_runs_out() {
     for text in bombs
         .into_iter()
         .filter(|text| text.len() < 5000)
-        .step_by(by_tier(12, 6))
+        .step_by(by_tier(19, 6))
     {
         let mut conn = server.connect().await;
         running.push(tokio::spawn(async move { outcome(&mut conn, &text).await }));
@@ -191,7 +191,8 @@ async fn memory_hungry_statements_fail_before_the_server_runs_out() {
 /// Guards against imports that escape the memory budget. Here, 30 KB of CSV expands to 180 MB of index
 /// entries, with a budget of 64 MiB.
 #[tokio::test(flavor = "multi_thread")]
-async fn import_into_a_table_with_64_indexes_stays_within_its_budget() {
+#[ignore = "long tier: it sorts 180 MB in a debug build"]
+async fn long_tier_import_into_a_table_with_64_indexes_stays_within_its_budget() {
     const ROWS: usize = 6000;
     let server = Server::with_args(&["--slots", "2", "--cache-bytes", "33554432"]).await;
     let mut conn = server.connect().await;

@@ -94,10 +94,9 @@ fn checker_finds_a_violation_without_the_barrier() {
 
 #[test]
 fn rewritten_rows_are_consistent_in_every_interleaving() {
-    for beside in [ExtraAlterAction::Modify, ExtraAlterAction::DropPrimaryKey] {
-        // The fast tier combines each rewrite with one kind of index.
-        let fast = matches!(beside, ExtraAlterAction::Modify);
-        for unique in by_tier(vec![fast], vec![false, true]) {
+    let rewrites = [ExtraAlterAction::Modify, ExtraAlterAction::DropPrimaryKey];
+    for beside in rewrites.into_iter().take(by_tier(1, 2)) {
+        for unique in by_tier(vec![true], vec![false, true]) {
             let stats = search(ModelCheckConfig {
                 unique,
                 beside,
