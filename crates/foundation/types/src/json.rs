@@ -196,6 +196,11 @@ impl<'a> JsonRef<'a> {
         }
     }
 
+    /// Returns the UTF-8 bytes of a string, or `None` for any other value.
+    pub fn string_bytes(&self) -> Option<&'a [u8]> {
+        prefixed(self.data).filter(|_| self.kind == STRING)
+    }
+
     /// Returns the type name that JSON_TYPE reports.
     pub fn type_name(&self) -> &'static str {
         match self.kind() {
@@ -278,7 +283,7 @@ impl<'a> JsonRef<'a> {
         let (mut low, mut high) = (0, self.count());
         while low < high {
             let middle = (low + high) / 2;
-            match self.key(middle).cmp(key) {
+            match self.key_bytes(middle).cmp(key.as_bytes()) {
                 std::cmp::Ordering::Less => low = middle + 1,
                 std::cmp::Ordering::Greater => high = middle,
                 std::cmp::Ordering::Equal => return Some(self.value(middle)),
@@ -289,14 +294,18 @@ impl<'a> JsonRef<'a> {
 
     /// Returns the `i`th key in stored order.
     fn key(&self, i: usize) -> &'a str {
+        std::str::from_utf8(self.key_bytes(i)).unwrap_or("")
+    }
+
+    #[inline]
+    fn key_bytes(&self, i: usize) -> &'a [u8] {
         let at = HEADER_LEN + i * KEY_ENTRY_LEN;
         let offset = u32_at(self.data, at).unwrap_or(0);
         let len = self
             .data
             .get(at + 4..at + 6)
             .map_or(0, |b| usize::from(u16::from_le_bytes([b[0], b[1]])));
-        let bytes = self.data.get(offset..offset + len).unwrap_or(&[]);
-        std::str::from_utf8(bytes).unwrap_or("")
+        self.data.get(offset..offset + len).unwrap_or(&[])
     }
 
     /// Returns the `i`th value in stored order.
@@ -376,10 +385,7 @@ fn check(kind: u8, data: &[u8], depth: usize, budget: &mut usize) -> Result<usiz
     let data = &data[..len];
     match kind {
         LITERAL if data[0] > LITERAL_FALSE => Err(corrupt("unknown literal")),
-        STRING => match prefixed(data).map(std::str::from_utf8) {
-            Some(Ok(_)) => Ok(len),
-            _ => Err(corrupt("a string is not valid UTF-8")),
-        },
+        STRING if !prefixed(data).is_some_and(is_utf8) => Err(corrupt("a string is not valid UTF-8")),
         DATE | DATETIME | TIMESTAMP => {
             let packed = u64_at(data, 0).unwrap_or(u64::MAX);
             crate::Time::from_packed(packed, crate::TimeKind::DateTime, 6).map(|_| len)
@@ -396,21 +402,16 @@ fn check(kind: u8, data: &[u8], depth: usize, budget: &mut usize) -> Result<usiz
                 .and_then(|n| n.checked_add(HEADER_LEN))
                 .filter(|end| *end <= len)
                 .ok_or_else(|| corrupt("the member count exceeds the size of the object or array"))?;
-            let this = JsonRef { kind, data };
             if kind == OBJECT {
-                let mut last: Option<&str> = None;
+                let mut last: Option<&[u8]> = None;
                 for i in 0..count {
                     let at = HEADER_LEN + i * KEY_ENTRY_LEN;
                     let offset = u32_at(data, at).unwrap_or(0);
                     let key_len = usize::from(u16::from_le_bytes([data[at + 4], data[at + 5]]));
-                    let valid = offset >= entries_end
-                        && data
-                            .get(offset..offset + key_len)
-                            .is_some_and(|key| std::str::from_utf8(key).is_ok());
-                    if !valid {
+                    let key = data.get(offset..offset + key_len);
+                    let Some(key) = key.filter(|key| offset >= entries_end && is_utf8(key)) else {
                         return Err(corrupt("an object key is out of bounds or is not valid UTF-8"));
-                    }
-                    let key = this.key(i);
+                    };
                     if last.is_some_and(|last| last >= key) {
                         return Err(corrupt("the object's keys are not sorted"));
                     }
@@ -434,6 +435,12 @@ fn check(kind: u8, data: &[u8], depth: usize, budget: &mut usize) -> Result<usiz
         }
         _ => Ok(len),
     }
+}
+
+#[inline]
+fn is_utf8(text: &[u8]) -> bool {
+    // The test for ASCII is inlined, which matters for the short strings of a typical document.
+    text.is_ascii() || std::str::from_utf8(text).is_ok()
 }
 
 fn string_len(data: &[u8]) -> Result<usize> {

@@ -11,14 +11,14 @@ mod condition;
 mod int_keys;
 mod keys;
 mod short_keys;
-mod substring;
+mod text;
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
 use ilmenite_error::Result;
 use ilmenite_kernel::context::EvalContext;
-use ilmenite_kernel::value;
+use ilmenite_kernel::{types, value};
 use ilmenite_types::{Column, Datum, TypeCode};
 
 use crate::node::{Expr, Op};
@@ -29,6 +29,8 @@ pub use keys::KeyTable;
 
 /// The size up to which the strings that are computed for a batch need no memory reservation.
 const UNRESERVED_TEXT_BYTES: u64 = 2 << 20;
+/// The length in characters up to which a computed string counts as short.
+const SHORT_TEXT: i32 = 1024;
 
 /// A batch of rows in columnar form. `columns` has one entry per row slot, and `None` means that the column
 /// is entirely NULL.
@@ -83,6 +85,15 @@ impl Batch {
             rows: rows.len(),
             columns: self.columns.iter().map(take).collect(),
         }
+    }
+
+    /// Returns the values of the selected `rows` in one column, or `None` if the column is entirely NULL.
+    fn selected(&self, slot: usize, rows: &[u32]) -> Option<Arc<Column>> {
+        let column = self.columns.get(slot)?.as_ref()?;
+        Some(match rows.len() == self.rows {
+            true => column.clone(),
+            false => Arc::new(column.take(rows)),
+        })
     }
 
     pub fn row(&self, at: usize) -> Vec<Datum> {
@@ -147,6 +158,16 @@ impl Expr {
         suits && !self.may_wait() && !self.may_be_long() && self.args.iter().all(Expr::is_vectorizable)
     }
 
+    /// Returns whether every intermediate value is short, or at most a few times as long as the columns that it
+    /// is computed from. The memory for evaluating a batch is then proportional to the size of the batch.
+    pub fn is_bounded_by_its_columns(&self) -> bool {
+        if let Some((_, operand)) = self.text_operation() {
+            return operand.is_bounded_by_its_columns();
+        }
+        let is_short = self.args.is_empty() || types::text_length(&self.ty) <= SHORT_TEXT;
+        is_short && self.args.iter().all(Expr::is_bounded_by_its_columns)
+    }
+
     /// Evaluates the expression like `eval` for the selected `rows`, which must be in ascending order.
     pub fn eval_column(&self, batch: &Batch, rows: &[u32], ctx: &EvalContext) -> Result<Arc<Column>> {
         Ok(self.shown_values(batch, rows, ctx)?.into_column(rows.len()))
@@ -204,18 +225,17 @@ impl Expr {
             Op::Subquery { .. } if self.args.is_empty() => {
                 BatchValues::One(Cow::Owned(self.eval_exact(&[], ctx)?))
             }
-            Op::Column { slot, .. } => match batch.columns.get(*slot) {
-                Some(Some(column)) if rows.len() == batch.rows => BatchValues::Each(column.clone()),
-                Some(Some(column)) => BatchValues::Each(Arc::new(column.take(rows))),
-                _ => BatchValues::One(Cow::Owned(Datum::Null)),
+            Op::Column { slot, .. } => match batch.selected(*slot, rows) {
+                Some(column) => BatchValues::Each(column),
+                None => BatchValues::One(Cow::Owned(Datum::Null)),
             },
             Op::ArithInt(op) => self.arith_columns(*op, None, batch, rows, ctx)?,
             Op::Arith(op, kind) if !self.args.iter().any(Expr::chooses_own_number) => {
                 self.arith_columns(*op, Some(*kind), batch, rows, ctx)?
             }
             Op::Case => self.case_columns(batch, rows, ctx)?,
-            Op::Func(def) => match self.parts_of_texts(def.name, batch, rows) {
-                Some(parts) => BatchValues::Each(Arc::new(parts)),
+            Op::Func(_) | Op::Cast { .. } | Op::Collate => match self.text_column(batch, rows, ctx) {
+                Some(texts) => BatchValues::Each(texts),
                 None => self.values_by_row(batch, rows, ctx)?,
             },
             _ if self.has_truths() => {

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use super::{JsonKind, JsonRef, MAX_DEPTH};
+use super::{ARRAY, JsonKind, JsonRef, MAX_DEPTH};
 use crate::{Error, Result};
 
 /// An array position, counted from the start or from the end. `last` is `FromEnd(0)`.
@@ -80,6 +80,22 @@ impl<'a> JsonRef<'a> {
         walk.follow(*self, &path.legs);
         walk.found
     }
+
+    /// Returns the value that a path without wildcards and ranges matches.
+    pub fn find(&self, path: &JsonPath) -> Option<JsonRef<'a>> {
+        path.legs.iter().try_fold(*self, |at, leg| at.child(leg))
+    }
+
+    /// Follows a leg that names one member or element.
+    fn child(self, leg: &PathLeg) -> Option<JsonRef<'a>> {
+        match leg {
+            PathLeg::Member(key) => self.member(key),
+            PathLeg::Element(index) if self.kind == ARRAY => self.element(index.resolve(self.len())?),
+            // A scalar or an object is treated as an array of one element.
+            PathLeg::Element(index) => (index.resolve(1)? == 0).then_some(self),
+            _ => None,
+        }
+    }
 }
 
 struct JsonPathWalker<'a> {
@@ -102,26 +118,13 @@ impl<'a> JsonPathWalker<'a> {
         };
         let is_array = matches!(at.kind(), JsonKind::Array);
         match leg {
-            PathLeg::Member(key) => {
-                if let Some(value) = at.member(key) {
+            PathLeg::Member(_) | PathLeg::Element(_) => {
+                if let Some(value) = at.child(leg) {
                     self.follow(value, rest);
                 }
             }
             PathLeg::AnyMember => at.members().into_iter().for_each(|(_, v)| self.follow(v, rest)),
             PathLeg::AnyElement => at.elements().for_each(|v| self.follow(v, rest)),
-            PathLeg::Element(index) => {
-                // A scalar or an object is treated as an array of one element.
-                let len = if is_array { at.len() } else { 1 };
-                match index.resolve(len) {
-                    Some(i) if is_array => {
-                        if let Some(value) = at.element(i) {
-                            self.follow(value, rest);
-                        }
-                    }
-                    Some(0) => self.follow(at, rest),
-                    _ => {}
-                }
-            }
             PathLeg::Range(from, to) => {
                 let len = if is_array { at.len() } else { 1 };
                 let first = from.resolve(len).unwrap_or(0);

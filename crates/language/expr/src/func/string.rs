@@ -7,7 +7,7 @@ use ilmenite_error::Result;
 use ilmenite_kernel::compare::Comparer;
 use ilmenite_kernel::search::{find, find_chars, places, places_from_end};
 use ilmenite_kernel::{types, value};
-use ilmenite_types::{Collation, Datum, TypeCode};
+use ilmenite_types::{Charset, Collation, Datum, TypeCode};
 
 use super::args::{arg, check_quota, int, text};
 use super::define::{MANY, pure, t_first, t_short_int, t_sum};
@@ -103,38 +103,61 @@ fn count_chars(s: &[u8]) -> usize {
     }
 }
 
-/// Converts case one character at a time, regardless of context. A character is unchanged unless it maps to a
-/// single character in the same character set, so ß stays ß.
-fn in_case(a: &Args<'_>, ascii: fn(&[u8]) -> Vec<u8>, other: fn(char) -> Option<char>) -> Result<Datum> {
+#[derive(Clone, Copy)]
+pub(crate) enum LetterCase {
+    Lower,
+    Upper,
+}
+
+impl LetterCase {
+    /// Appends `text` in this case. The conversion ignores context. A character is unchanged unless it maps to a
+    /// single character in the same character set, so ß stays ß.
+    #[inline]
+    pub(crate) fn append(self, text: &[u8], charset: &Charset, out: &mut Vec<u8>) {
+        let start = out.len();
+        if text.is_ascii() {
+            out.extend_from_slice(text);
+        } else {
+            for c in String::from_utf8_lossy(text).chars() {
+                match c.is_ascii() {
+                    true => out.push(c as u8),
+                    false => out.extend_from_slice(self.map(c, charset).encode_utf8(&mut [0; 4]).as_bytes()),
+                }
+            }
+        }
+        match self {
+            LetterCase::Lower => out[start..].make_ascii_lowercase(),
+            LetterCase::Upper => out[start..].make_ascii_uppercase(),
+        }
+    }
+
+    fn map(self, c: char, charset: &Charset) -> char {
+        let mapped = match self {
+            LetterCase::Lower => c.to_lowercase().next(),
+            LetterCase::Upper => Some(c.to_uppercase())
+                .filter(|upper| upper.len() == 1)
+                .and_then(|mut upper| upper.next()),
+        };
+        mapped.filter(|mapped| charset.holds(*mapped)).unwrap_or(c)
+    }
+}
+
+fn in_case(a: &Args<'_>, case: LetterCase) -> Result<Datum> {
     let s = arg!(a.text(0));
     if a.is_binary(0) {
         return text(s);
     }
-    if s.is_ascii() {
-        return text(ascii(&s));
-    }
-    let charset = a.expr.ty.charset();
-    let changed = |c: char| {
-        other(c)
-            .filter(|other| c.is_ascii() || charset.holds(*other))
-            .unwrap_or(c)
-    };
-    text(
-        String::from_utf8_lossy(&s)
-            .chars()
-            .map(changed)
-            .collect::<String>(),
-    )
+    let mut converted = Vec::with_capacity(s.len());
+    case.append(&s, a.expr.ty.charset(), &mut converted);
+    text(converted)
 }
 
 fn upper(a: &Args<'_>) -> Result<Datum> {
-    in_case(a, <[u8]>::to_ascii_uppercase, |c| {
-        Some(c.to_uppercase()).filter(|upper| upper.len() == 1)?.next()
-    })
+    in_case(a, LetterCase::Upper)
 }
 
 fn lower(a: &Args<'_>) -> Result<Datum> {
-    in_case(a, <[u8]>::to_ascii_lowercase, |c| c.to_lowercase().next())
+    in_case(a, LetterCase::Lower)
 }
 
 /// A view of a string as a sequence of characters. It stores no offset index, because strings can be long.

@@ -33,7 +33,7 @@ impl Expr {
     }
 
     /// Evaluates the expression like `eval_bool` for the selected `rows`.
-    pub(super) fn truths(&self, batch: &Batch, rows: &[u32], ctx: &EvalContext) -> Result<TruthValues> {
+    pub fn truths(&self, batch: &Batch, rows: &[u32], ctx: &EvalContext) -> Result<TruthValues> {
         let known = match &self.op {
             Op::And => return self.until_columns(false, batch, rows, ctx),
             Op::Or => return self.until_columns(true, batch, rows, ctx),
