@@ -14,7 +14,7 @@ use ilmenite_codec::IndexEncoder;
 use ilmenite_codec::key::{decode_table_id, index_prefix, record_prefix};
 use ilmenite_sort::{DuplicatePolicy, PlannedRange, RunSet};
 use ilmenite_store::{EntryDigest, KeyRange, Timestamp};
-use ilmenite_table::{IndexCodec, RepartitionCopier, RowExtender, ranges_only_in, whole_tables};
+use ilmenite_table::{IndexCodec, IndexRows, RepartitionCopier, RowExtender, ranges_only_in, whole_tables};
 use ilmenite_task::{Task, TaskError};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -260,11 +260,12 @@ impl BuildMeta {
         indexes.map(encoder).collect()
     }
 
-    /// Returns the `RowExtender` that computes the virtual columns and expressions that these indexes
-    /// contain. It assumes that rows already contain all of their stored columns.
-    pub(crate) fn extender(&self, ids: &[IndexId]) -> Result<RowExtender> {
+    /// Returns the converter that computes the virtual columns and expressions that these indexes contain. It
+    /// assumes that rows already contain all of their stored columns.
+    pub(crate) fn index_rows(&self, ids: &[IndexId]) -> Result<IndexRows> {
         let indexes: Vec<IndexId> = ids.iter().copied().filter(|id| *id > COPIES).collect();
-        Ok(RowExtender::for_indexes_of_complete_rows(&self.table, &indexes)?)
+        let extender = RowExtender::for_indexes_of_complete_rows(&self.table, &indexes)?;
+        Ok(IndexRows::new(&self.table, &indexes, extender)?)
     }
 
     pub fn index_name(&self, id: IndexId) -> String {

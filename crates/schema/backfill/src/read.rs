@@ -17,7 +17,7 @@ use ilmenite_objstore::ObjectStorage;
 use ilmenite_sort::{RunSetBuilder, RunSorter, SortedEntries, SortedRun, SorterOptions};
 use ilmenite_stats::{PartialStatistics, StatisticsDetail};
 use ilmenite_store::{EntryDigest, KvBatch};
-use ilmenite_table::{Projection, RowExtender};
+use ilmenite_table::{IndexRows, Projection};
 use ilmenite_task::{Bottleneck, Progress, SubtaskContext, TaskError};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -214,7 +214,7 @@ struct ReadPass<'a> {
     ids: &'a [IndexId],
     /// For each index, the prefix that its keys are sorted without.
     prefixes: Vec<Vec<u8>>,
-    extender: RowExtender,
+    index_rows: IndexRows,
     encoders: Vec<IndexEncoder>,
     /// One sorter per index. Empty in an in-memory shuffle, where `outbox` sends the entries to the nodes
     /// that sort them.
@@ -225,7 +225,7 @@ struct ReadPass<'a> {
     row_copy: Option<RowCopyState<'a>>,
     /// The statistics collector of an import. It is dropped if collection fails.
     statistics: Option<PartialStatistics>,
-    buffers: [Vec<u8>; 3],
+    buffers: [Vec<u8>; 2],
 }
 
 impl<'a> ReadPass<'a> {
@@ -268,7 +268,7 @@ impl<'a> ReadPass<'a> {
                 .iter()
                 .map(|id| shared.meta.key_prefix(*id, shared.partition))
                 .collect(),
-            extender: shared.meta.extender(ids)?,
+            index_rows: shared.meta.index_rows(ids)?,
             encoders: shared.meta.encoders(ids)?,
             row_copy: match ids {
                 [COPIES] | [COPIES, SAVED_ROWS] => shared.meta.copier()?.map(|copier| {
@@ -428,23 +428,23 @@ impl<'a> ReadPass<'a> {
         if let Some(row_copy) = &mut self.row_copy {
             return row_copy.add_batch(rows, &mut self.sorters).await;
         }
-        let [mut key_buf, mut value_buf, mut extended] = std::mem::take(&mut self.buffers);
+        let [mut key_buf, mut value_buf] = std::mem::take(&mut self.buffers);
         let lost = &self.shared.part.lost;
         let layout = self.shared.meta.layout.as_ref().filter(|_| !lost.is_empty());
         let ranges = layout
             .iter()
             .flat_map(|layout| self.ids.iter().map(|id| layout.index_ranges(*id)));
         let ranges: Vec<_> = ranges.collect();
-        for (index, (key, row)) in rows.iter().enumerate() {
+        for (index, (key, _)) in rows.iter().enumerate() {
             background::yield_periodically(index);
             let handle = try_row!(decode_record_handle(key));
-            let row = try_row!(self.extender.extend(row, handle, &mut extended));
+            let row = try_row!(self.index_rows.get(rows, index));
             for (at, encoder) in self.encoders.iter_mut().enumerate() {
-                if !self.extender.index_includes_row(at) {
+                if !row.is_in_index(at) {
                     continue;
                 }
                 let prefix_len = self.prefixes[at].len();
-                let mut entries = try_row!(encoder.entries(row, handle));
+                let mut entries = try_row!(encoder.entries(row.row, handle));
                 while try_row!(entries.next(&mut key_buf, &mut value_buf)).is_some() {
                     let key = &key_buf[prefix_len..];
                     if let Some(outbox) = &mut self.outbox {
@@ -462,7 +462,7 @@ impl<'a> ReadPass<'a> {
                 }
             }
         }
-        self.buffers = [key_buf, value_buf, extended];
+        self.buffers = [key_buf, value_buf];
         Ok(())
     }
 

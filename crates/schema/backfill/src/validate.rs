@@ -35,8 +35,8 @@ use ilmenite_alter::{DdlError, Result};
 use ilmenite_base::ErrorClass;
 use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::TableInfo;
-use ilmenite_codec::HandleRef;
 use ilmenite_codec::key::decode_record_handle;
+use ilmenite_codec::{HandleRef, StoredRows};
 use ilmenite_store::KvBatch;
 use ilmenite_task::TaskError;
 
@@ -180,6 +180,11 @@ impl StoredRowBatch {
     pub(crate) fn row(&self, at: usize) -> Bytes {
         let (_, start, end) = self.entries[at];
         self.data.slice(start as usize..end as usize)
+    }
+
+    /// Returns the same rows in the form from which whole columns are decoded.
+    fn to_stored_rows(&self) -> StoredRows {
+        StoredRows::new(self.data.clone(), self.entries.clone())
     }
 
     /// Returns the rows from position `start` on.

@@ -7,7 +7,7 @@ use ilmenite_codec::IndexEncoder;
 use ilmenite_sort::{Duplicate, Duplicates, MAX_DUPLICATE_SAMPLES};
 use ilmenite_store::{EntryDigest, IngestConflict, KeyRange, KvBatch, ScanOptions};
 use ilmenite_table::{
-    ExpiredValueFilter, Projection, RangeDigest, RepartitionCopier, RowExtender, ValueCheck, rewrites_rows,
+    ExpiredValueFilter, IndexRows, Projection, RangeDigest, RepartitionCopier, ValueCheck, rewrites_rows,
 };
 use ilmenite_task::{Progress, SubtaskContext, TaskError};
 use serde::{Deserialize, Serialize};
@@ -38,7 +38,7 @@ enum DigestSource {
     /// The copies that the rows should have.
     Copies(Box<RepartitionCopier>),
     /// The index entries that the rows should have.
-    Rows(Box<RowExtender>, Vec<IndexEncoder>, Option<Projection>),
+    Rows(Box<IndexRows>, Vec<IndexEncoder>, Option<Projection>),
 }
 
 impl DigestSource {
@@ -61,7 +61,7 @@ impl DigestSource {
             false => Projection::for_indexes(&meta.table, ids)?,
         };
         Ok(DigestSource::Rows(
-            Box::new(meta.extender(ids)?),
+            Box::new(meta.index_rows(ids)?),
             meta.encoders(ids)?,
             projection,
         ))
@@ -79,10 +79,10 @@ impl DigestSource {
                 Ok(vec![scan.digest_stored_copies(expired, on_batch).await?])
             }
             DigestSource::Copies(copier) => Ok(vec![scan.digest_copies(copier, on_batch).await?]),
-            DigestSource::Rows(extender, encoders, projection) => {
+            DigestSource::Rows(rows, encoders, projection) => {
                 let table = meta.physical_id_of(&scan.range);
                 encoders.iter_mut().for_each(|encoder| encoder.set_table(table));
-                scan.digest_expected_entries(projection.as_ref(), extender, encoders, on_batch)
+                scan.digest_expected_entries(projection.as_ref(), rows, encoders, on_batch)
                     .await
             }
         }

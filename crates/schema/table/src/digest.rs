@@ -9,7 +9,7 @@ use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Timestamp};
 
 use crate::error::Result;
 use crate::expired_values::ExpiredValueFilter;
-use crate::generated_columns::RowExtender;
+use crate::index_rows::IndexRows;
 use crate::limiter::ByteRateLimiter;
 use crate::projection::Projection;
 use crate::repartition_copier::RepartitionCopier;
@@ -74,28 +74,28 @@ impl RangeDigest<'_> {
     }
 
     /// Returns, for each encoder, the digest of the index entries that the rows in the range require.
-    /// `extender` must have been built for the same indexes. With a `projection` for them, `on_batch` may
+    /// `rows` must have been built for the same indexes. With a `projection` for them, `on_batch` may
     /// receive rows that lack other columns.
     pub async fn digest_expected_entries(
         self,
         projection: Option<&Projection>,
-        extender: &mut RowExtender,
+        rows: &mut IndexRows,
         encoders: &mut [IndexEncoder],
         mut on_batch: impl FnMut(&KvBatch) -> Result<()>,
     ) -> Result<Vec<EntryDigest>> {
         let mut digests = vec![EntryDigest::default(); encoders.len()];
-        let (mut key, mut value, mut extended) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut key, mut value) = (Vec::new(), Vec::new());
         self.for_each_batch(projection, |batch| {
             on_batch(batch)?;
-            for (index, (record_key, row)) in batch.iter().enumerate() {
+            for (index, (record_key, _)) in batch.iter().enumerate() {
                 background::yield_periodically(index);
                 let handle = decode_record_handle(record_key)?;
-                let row = extender.extend(row, handle, &mut extended)?;
+                let row = rows.get(batch, index)?;
                 for (at, (encoder, digest)) in encoders.iter_mut().zip(&mut digests).enumerate() {
-                    if !extender.index_includes_row(at) {
+                    if !row.is_in_index(at) {
                         continue;
                     }
-                    let mut entries = encoder.entries(row, handle)?;
+                    let mut entries = encoder.entries(row.row, handle)?;
                     while entries.next(&mut key, &mut value)?.is_some() {
                         digest.add(&key, &value);
                     }

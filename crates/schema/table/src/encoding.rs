@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ilmenite_catalog::{ColumnId, ColumnInfo, IndexInfo, TableInfo};
+use ilmenite_catalog::{ColumnId, ColumnInfo, IndexId, IndexInfo, TableInfo};
 use ilmenite_codec::row::{Cell, RowWriter};
 use ilmenite_codec::terms::PLAIN_VALUE;
 use ilmenite_codec::{
@@ -135,6 +135,28 @@ pub fn index_layout(table: &TableInfo, index: &IndexInfo) -> Result<IndexLayout>
             (true, _) => PartitionIdLocation::KeyAndValue,
         },
     })
+}
+
+/// Returns the columns whose cells the encoders of the indexes `ids` look up in a row, sorted by id.
+pub(crate) fn entry_columns<'t>(table: &'t TableInfo, ids: &[IndexId]) -> Result<Vec<&'t ColumnInfo>> {
+    let mut columns = Vec::new();
+    for id in ids {
+        let missing = || Error::Bug(format!("table {} has no index with id {id}", table.name));
+        for part in &table.index_by_id(*id).ok_or_else(missing)?.columns {
+            columns.push(column_at(table, part.offset)?);
+        }
+    }
+    // An entry repeats the strings of a clustered key that its handle cannot restore.
+    if let HandleLayout::Common { columns: parts } = handle_layout(table)? {
+        for part in &parts {
+            if !RowEncoder::is_given_by_handle(part)? {
+                columns.extend(table.column_by_id(part.id));
+            }
+        }
+    }
+    columns.sort_by_key(|column| column.id);
+    columns.dedup_by_key(|column| column.id);
+    Ok(columns)
 }
 
 /// An encoder that converts a table's rows to their stored form.

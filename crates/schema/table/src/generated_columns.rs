@@ -6,6 +6,7 @@
 mod array_cells;
 mod back_conversion;
 mod check_constraints;
+mod column_chunk;
 mod index_set;
 mod multi_valued;
 mod new_members;
@@ -26,6 +27,8 @@ use crate::error::{Error, Result};
 pub(crate) use array_cells::{array_of, array_text, cell_type};
 pub use back_conversion::BackConversion;
 pub use check_constraints::CheckConstraintValidator;
+pub(crate) use column_chunk::ColumnChunk;
+pub(crate) use index_set::IndexSet;
 pub use multi_valued::ArrayElementConverter;
 use new_members::NewMemberGuard;
 pub use row_extender::RowExtender;
@@ -147,6 +150,12 @@ impl CompiledGeneratedColumn {
             }
             value => value.map_err(|error| self.to_index_error(error, context.row_number()))?,
         };
+        self.convert(value, context)
+    }
+
+    /// Converts the result of the expression to the column's type.
+    fn convert(&self, value: Datum, context: &EvalContext) -> Result<Datum> {
+        let (from, to) = (self.value.field_type(), &self.field_type);
         if let Some(elements) = &self.elements {
             return elements.pack(&value, context.row_number());
         }

@@ -8,8 +8,9 @@
 //! - `encoding.rs`: builds row and index codecs from catalog definitions. `terms.rs` derives the entries
 //!   of FULLTEXT, SPATIAL and VECTOR indexes, and `fulltext.rs` supplies the tokenizer.
 //! - `generated_columns.rs`: evaluates generated columns and CHECK constraints. [`RowExtender`] adds unstored
-//!   generated columns to a stored row. DML, index builds and consistency checks all encode index entries
-//!   from such rows.
+//!   generated columns to a stored row. DML encodes index entries from such rows.
+//! - `index_rows.rs` ([`IndexRows`]): computes the same columns for a batch of rows, for index builds and
+//!   consistency checks.
 //! - `referential_actions.rs`: the rules for foreign key cascades that DML and replication share.
 //!   [`ChildRowSearch`] finds the rows that a cascade changes.
 //! - `unique_key_notes.rs`: records the keys that DML touches in a unique index that is being built.
@@ -66,6 +67,7 @@ mod expired_values;
 mod fulltext;
 mod generated_columns;
 mod handle_maker;
+mod index_rows;
 mod key_bounds;
 mod limiter;
 mod locked_keys;
@@ -106,6 +108,7 @@ pub use generated_columns::{
 };
 pub use handle_maker::HandleMaker;
 pub use ilmenite_coprocessor::Checksum as TableChecksum;
+pub use index_rows::{IndexRow, IndexRows};
 pub use key_bounds::{has_unnumbered_row, max_auto_id, row_handles};
 pub use limiter::ByteRateLimiter;
 pub use locked_keys::{has_lockable_backfill, rewrites_rows, write_locked_keys};

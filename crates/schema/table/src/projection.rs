@@ -6,11 +6,11 @@
 
 use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::{IndexId, TableInfo};
-use ilmenite_codec::{HandleLayout, RowEncoder};
+use ilmenite_codec::HandleLayout;
 use ilmenite_coprocessor::{ProjectedColumns, ProjectedScan};
 use ilmenite_store::{KeyRange, KvBatch, Scan, ScanOptions, StoreRef, Timestamp};
 
-use crate::encoding::{handle_layout, index_layout};
+use crate::encoding::{entry_columns, handle_layout};
 use crate::error::Result;
 use crate::generated_columns::RowExtender;
 
@@ -27,14 +27,10 @@ impl Projection {
     /// Collects the columns that the `RowExtender` and the encoders of these indexes read. Returns `None` if
     /// the rows cannot be projected, or if an id is not one of the table's indexes.
     pub fn for_indexes(table: &TableInfo, ids: &[IndexId]) -> Result<Option<Projection>> {
-        let handle = handle_layout(table)?;
-        let mut columns = Vec::new();
-        for id in ids {
-            let Some(index) = table.index_by_id(*id) else {
-                return Ok(None);
-            };
-            columns.extend(index_layout(table, index)?.columns.iter().map(|column| column.id));
+        if ids.iter().any(|id| table.index_by_id(*id).is_none()) {
+            return Ok(None);
         }
+        let mut columns = Vec::from_iter(entry_columns(table, ids)?.iter().map(|column| column.id));
         // The extenders differ in whether they read or compute a stored generated column that is being added.
         for extender in [
             RowExtender::for_indexes(table, ids)?,
@@ -42,16 +38,9 @@ impl Projection {
         ] {
             columns.extend(extender.inputs().iter().map(|offset| table.columns[*offset].id));
         }
-        match &handle {
-            HandleLayout::Int { column, .. } => columns.retain(|id| Some(*id) != *column),
-            // An entry repeats the strings of a clustered key that its handle cannot restore.
-            HandleLayout::Common { columns: parts } => {
-                for part in parts {
-                    if !RowEncoder::is_given_by_handle(part)? {
-                        columns.push(part.id);
-                    }
-                }
-            }
+        let handle = handle_layout(table)?;
+        if let HandleLayout::Int { column, .. } = &handle {
+            columns.retain(|id| Some(*id) != *column);
         }
         Ok(ProjectedColumns::new(&columns, &handle).map(Projection))
     }

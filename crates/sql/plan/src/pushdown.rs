@@ -243,7 +243,7 @@ impl TableScan {
             && self.intersected.is_empty()
             && self.fulltext.is_none()
             && self.index().is_none_or(|index| index.has_column_keys())
-            && (matches!(self.path, AccessPath::Index { .. }) || self.readers.extension.is_noop())
+            && (matches!(self.path, AccessPath::Index { .. }) || self.readers.extension.is_empty())
     }
 }
 

@@ -108,7 +108,8 @@ impl StoredRows {
         &self.data[start as usize..mid as usize]
     }
 
-    fn value(&self, row: u32) -> &[u8] {
+    /// Returns the encoded row at position `row`.
+    pub fn value(&self, row: u32) -> &[u8] {
         let (_, mid, end) = self.entries[row as usize];
         &self.data[mid as usize..end as usize]
     }

@@ -18,11 +18,23 @@ pub struct FastTextConverter(FastPathKind);
 
 #[derive(Debug, Clone, Copy)]
 enum FastPathKind {
-    Integer { least: i128, greatest: i128 },
-    Decimal { precision: usize, scale: usize },
+    Integer {
+        least: i128,
+        greatest: i128,
+    },
+    Decimal {
+        precision: usize,
+        scale: usize,
+    },
     Date,
-    DateTime { fsp: u8 },
-    Ascii { max_bytes: usize, is_padded: bool },
+    DateTime {
+        fsp: u8,
+    },
+    Text {
+        max_bytes: usize,
+        is_padded: bool,
+        is_utf8mb4: bool,
+    },
     Nothing,
 }
 
@@ -45,8 +57,9 @@ impl FastTextConverter {
                 fsp: column.decimal.clamp(0, 6) as u8,
             },
             _ if column.is_string() && !column.collation.is_binary() && !from.collation.is_binary() => {
-                FastPathKind::Ascii {
+                FastPathKind::Text {
                     max_bytes: max_length(column),
+                    is_utf8mb4: column.charset().name == "utf8mb4",
                     is_padded: column.tp == TypeCode::String,
                 }
             }
@@ -80,12 +93,25 @@ impl FastTextConverter {
                 Some(time) => *value = Datum::Time(time),
                 None => return false,
             },
-            FastPathKind::Ascii { max_bytes, is_padded } => {
-                return text.len() <= max_bytes && !(is_padded && text.ends_with(b" ")) && text.is_ascii();
-            }
-            FastPathKind::Nothing => return false,
+            FastPathKind::Text { .. } | FastPathKind::Nothing => return self.keeps(text),
         }
         true
+    }
+
+    /// Returns whether the column is certain to store `text` unchanged.
+    #[inline]
+    pub fn keeps(&self, text: &[u8]) -> bool {
+        let FastPathKind::Text {
+            max_bytes,
+            is_padded,
+            is_utf8mb4,
+        } = self.0
+        else {
+            return false;
+        };
+        text.len() <= max_bytes
+            && !(is_padded && text.ends_with(b" "))
+            && (text.is_ascii() || (is_utf8mb4 && std::str::from_utf8(text).is_ok()))
     }
 }
 

@@ -28,14 +28,19 @@ impl RowCheck for IndexPartsCheck {
         rows: &StoredRowBatch,
         first_row_number: u64,
     ) -> Result<Option<Violation>, TaskError> {
-        for at in 0..rows.len() {
-            ilmenite_base::background::yield_periodically(at);
-            self.extender.set_row_number(first_row_number + at as u64);
-            if let Err(error) = self
-                .extender
-                .extend_shared(&rows.row(at), rows.handle(at)?, &mut self.buffer)
-            {
-                return Violation::from_expression_error(at, error, self.extender.failed_column()).map(Some);
+        let (stored, mut start) = (rows.to_stored_rows(), 0);
+        while let Some(suspects) = self.extender.next_suspect_rows(&stored, start) {
+            start = suspects.end;
+            for at in suspects {
+                ilmenite_base::background::yield_periodically(at);
+                self.extender.set_row_number(first_row_number + at as u64);
+                if let Err(error) =
+                    self.extender
+                        .extend_shared(&rows.row(at), rows.handle(at)?, &mut self.buffer)
+                {
+                    return Violation::from_expression_error(at, error, self.extender.failed_column())
+                        .map(Some);
+                }
             }
         }
         Ok(None)

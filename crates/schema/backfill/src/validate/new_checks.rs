@@ -14,19 +14,23 @@ impl RowCheck for CheckConstraintValidator {
         rows: &StoredRowBatch,
         _first_row_number: u64,
     ) -> Result<Option<Violation>, TaskError> {
-        for at in 0..rows.len() {
-            ilmenite_base::background::yield_periodically(at);
-            let violation = match self.find_violation(&rows.row(at), rows.handle(at)?) {
-                Ok(violation) => violation,
-                Err(error) => return Violation::from_expression_error(at, error, None).map(Some),
-            };
-            if let Some(violation) = violation {
-                return Ok(Some(Violation {
-                    at,
-                    error: Error::check_violated(&violation.check).into(),
-                    rule: violation.check,
-                    values: violation.values,
-                }));
+        let (stored, mut start) = (rows.to_stored_rows(), 0);
+        while let Some(suspects) = self.next_suspect_rows(&stored, start) {
+            start = suspects.end;
+            for at in suspects {
+                ilmenite_base::background::yield_periodically(at);
+                let violation = match self.find_violation(&rows.row(at), rows.handle(at)?) {
+                    Ok(violation) => violation,
+                    Err(error) => return Violation::from_expression_error(at, error, None).map(Some),
+                };
+                if let Some(violation) = violation {
+                    return Ok(Some(Violation {
+                        at,
+                        error: Error::check_violated(&violation.check).into(),
+                        rule: violation.check,
+                        values: violation.values,
+                    }));
+                }
             }
         }
         Ok(None)

@@ -15,6 +15,7 @@ use crate::digest::RangeDigest;
 use crate::encoding::IndexCodec;
 use crate::error::{Error, Result};
 use crate::generated_columns::RowExtender;
+use crate::index_rows::IndexRows;
 use crate::partition::Partitioner;
 use crate::ranges::{SizedKeyRange, split_range};
 
@@ -112,7 +113,8 @@ impl DigestWorkQueue {
             encoders.push(codec.encoder()?);
             codecs.push(Some(codec).filter(|_| index.is_global()));
         }
-        let mut extender = RowExtender::for_indexes(&self.table, &self.ids)?;
+        let extender = RowExtender::for_indexes(&self.table, &self.ids)?;
+        let mut rows = IndexRows::new(&self.table, &self.ids, extender)?;
         let on_batch = |batch: &KvBatch| self.context.record_batch(batch);
         while let Some((side, range)) = self.next() {
             let table = decode_table_id(&range.start).unwrap_or(self.table.id);
@@ -138,7 +140,7 @@ impl DigestWorkQueue {
                     encoders.iter_mut().for_each(|encoder| encoder.set_table(table));
                     // Read whole rows, so that this check is independent of the projection that builds use.
                     let digests = part
-                        .digest_expected_entries(None, &mut extender, &mut encoders, on_batch)
+                        .digest_expected_entries(None, &mut rows, &mut encoders, on_batch)
                         .await?;
                     expected.iter_mut().zip(&digests).for_each(|(d, o)| d.merge(o));
                 }

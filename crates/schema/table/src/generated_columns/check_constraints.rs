@@ -1,12 +1,15 @@
 //! Validates existing rows against new CHECK constraints, which are already enforced for writes but are not
 //! yet public.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use ilmenite_catalog::{SchemaState, TableInfo};
-use ilmenite_codec::{HandleRef, RowDecoder};
-use ilmenite_expr::EvalContext;
+use ilmenite_codec::{HandleRef, RowDecoder, StoredRows};
+use ilmenite_expr::{EvalContext, Expr};
 use ilmenite_types::Datum;
 
+use super::column_chunk::{ColumnChunk, MAX_CHUNK_ROWS, first_invalid_chunk};
 use super::{ExprOwner, ReferencingObject, RowExtender, TableExpr, is_computed_on_read};
 use crate::encoding::{handle_layout, row_column};
 use crate::error::Result;
@@ -78,6 +81,24 @@ impl CheckConstraintValidator {
             row: vec![Datum::Null; table.columns.len()],
             context: EvalContext::for_tables(),
         }))
+    }
+
+    /// Skips the rows from position `start` on that satisfy every constraint, by vectorized evaluation. Returns
+    /// the next rows that need [`CheckConstraintValidator::find_violation`].
+    pub fn next_suspect_rows(&self, rows: &StoredRows, start: usize) -> Option<Range<usize>> {
+        let conditions = || self.checks.iter().map(|(_, compiled)| &compiled.expr);
+        if !self.extender.is_empty() || !conditions().all(Expr::is_bounded_by_its_columns) {
+            return (start < rows.len()).then(|| start..rows.len());
+        }
+        first_invalid_chunk(start..rows.len(), MAX_CHUNK_ROWS, |range| {
+            let chunk = ColumnChunk::decode(rows, range, &self.decoder, &self.positions, self.row.len());
+            chunk.is_ok_and(|chunk| {
+                conditions().all(|condition| {
+                    let truths = condition.truths(&chunk.batch, &chunk.all, &self.context);
+                    truths.is_ok_and(|truths| !truths.contains(&Some(false)))
+                })
+            })
+        })
     }
 
     /// Returns the first constraint that the stored row violates, if any.

@@ -1,6 +1,8 @@
 //! Adds computed values of unstored generated columns to stored rows. Index entries are encoded from these
 //! extended rows, and scans decode them.
 
+mod vectorized;
+
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -82,11 +84,6 @@ impl std::fmt::Debug for RowExtender {
 }
 
 impl RowExtender {
-    /// Returns whether there is nothing to compute, so that rows pass through unchanged.
-    pub fn is_noop(&self) -> bool {
-        self.state.is_none()
-    }
-
     /// Creates an evaluator that adds the generated columns selected by `wanted`.
     pub fn new(table: &TableInfo, wanted: impl Fn(&ColumnInfo) -> bool) -> Result<Self> {
         RowExtender::with_context(table, wanted, EvalContext::for_tables(), false)
@@ -382,20 +379,8 @@ impl RowExtenderState {
         for (at, value) in plan.input_positions.iter().zip(self.input_values.drain(..)) {
             self.row[*at] = value;
         }
-        for (column, retained) in plan.computed.iter().zip(&plan.retained) {
-            if let Some(retained) = retained
-                && let Some(value) = retained.read(stored)?
-            {
-                self.row[column.position] = value;
-                continue;
-            }
-            if column.is_shadow && self.reuses_shadows && self.row[column.position] != Datum::Null {
-                continue;
-            }
-            let value = column.value(&self.row, &plan.context);
-            self.row[column.position] = match value {
-                // Only rows that the previous definition can compute have entries in its indexes.
-                Err(Error::Expression(_)) if column.replaced_state.is_some() => Datum::Null,
+        for (at, column) in plan.computed.iter().enumerate() {
+            self.row[column.position] = match plan.value(at, stored, &self.row, self.reuses_shadows) {
                 Err(Error::Expression(error)) if plan.reports_alter_errors => {
                     self.failed_position = Some(column.position);
                     return Err(column.to_alter_error(error, plan.context.row_number()).into());
@@ -416,6 +401,25 @@ impl RowExtenderState {
 }
 
 impl RowExtenderPlan {
+    /// Returns the value of computed column `at`. `row` has its inputs, and the stored value of a shadow column.
+    #[inline]
+    fn value(&self, at: usize, stored: &Bytes, row: &[Datum], reuses_shadows: bool) -> Result<Datum> {
+        let column = &self.computed[at];
+        if let Some(retained) = &self.retained[at]
+            && let Some(value) = retained.read(stored)?
+        {
+            return Ok(value);
+        }
+        if column.is_shadow && reuses_shadows && row[column.position] != Datum::Null {
+            return Ok(row[column.position].clone());
+        }
+        match column.value(row, &self.context) {
+            // Only rows that the previous definition can compute have entries in its indexes.
+            Err(Error::Expression(_)) if column.replaced_state.is_some() => Ok(Datum::Null),
+            value => value,
+        }
+    }
+
     /// Writes the stored row's cells merged with the computed columns. A computed value replaces any stored
     /// value of the same column.
     fn merge(&self, stored: &[u8], row: &[Datum], writer: &mut RowWriter) -> Result<()> {

@@ -51,6 +51,41 @@ pub(crate) fn table(columns: &[&str]) -> TableInfo {
     }
 }
 
+/// Builds an index on the columns at `offsets`.
+pub(crate) fn index(table: &TableInfo, id: i64, offsets: &[usize]) -> IndexInfo {
+    let part = |offset: &usize| IndexColumn {
+        name: table.columns[*offset].name.clone(),
+        offset: *offset,
+        length: -1,
+        descending: false,
+        unknown: Default::default(),
+    };
+    IndexInfo {
+        id,
+        name: Name::new(format!("i{id}")),
+        columns: offsets.iter().map(part).collect(),
+        state: SchemaState::Public,
+        comment: String::new(),
+        unique: false,
+        primary: false,
+        invisible: false,
+        condition: String::new(),
+        multi_valued: false,
+        fulltext: None,
+        spatial: false,
+        has_cells: false,
+        vector: None,
+        using_btree: false,
+        value_version: 1,
+        readable_since: 0,
+        building_job: None,
+        implicit: false,
+        local: false,
+        global: Default::default(),
+        unknown: Default::default(),
+    }
+}
+
 fn ints(values: &[Option<i64>]) -> Vec<Datum> {
     values.iter().map(|v| v.map_or(Datum::Null, Datum::Int)).collect()
 }
@@ -62,7 +97,7 @@ fn writing() -> EvalContext {
     })
 }
 
-fn stored(table: &TableInfo, datums: &[Datum]) -> bytes::Bytes {
+pub(crate) fn stored(table: &TableInfo, datums: &[Datum]) -> bytes::Bytes {
     let mut row = Vec::new();
     let codec = TableCodec::new(table).unwrap();
     codec
@@ -124,36 +159,7 @@ fn a_recomputed_column_replaces_the_stored_value() {
 #[test]
 fn virtual_column_index_entries_match_the_queried_value() {
     let mut table = table(&["id", "a", "v = a * 2"]);
-    table.indexes.push(IndexInfo {
-        id: 1,
-        name: Name::new("v"),
-        columns: vec![IndexColumn {
-            name: Name::new("v"),
-            offset: 2,
-            length: -1,
-            descending: false,
-            unknown: Default::default(),
-        }],
-        state: SchemaState::Public,
-        comment: String::new(),
-        unique: false,
-        primary: false,
-        invisible: false,
-        condition: String::new(),
-        multi_valued: false,
-        fulltext: None,
-        spatial: false,
-        has_cells: false,
-        vector: None,
-        using_btree: false,
-        value_version: 1,
-        readable_since: 0,
-        building_job: None,
-        implicit: false,
-        local: false,
-        global: Default::default(),
-        unknown: Default::default(),
-    });
+    table.indexes.push(index(&table, 1, &[2]));
     let codec = IndexCodec::new(&table, &table.indexes[0]).unwrap();
     let mut encoder = codec.encoder().unwrap();
     let mut extension = RowExtender::for_indexes(&table, &[1]).unwrap();

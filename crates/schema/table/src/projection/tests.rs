@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use ilmenite_catalog::{IndexColumn, IndexInfo, SchemaState, TableInfo};
+use ilmenite_catalog::TableInfo;
 use ilmenite_codec::key::decode_record_handle;
 use ilmenite_codec::{HandleRef, record_key, record_range};
 use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
@@ -13,43 +13,14 @@ use super::Projection;
 use crate::digest::RangeDigest;
 use crate::encoding::{IndexCodec, TableCodec};
 use crate::generated_columns::RowExtender;
-use crate::generated_columns::tests::table;
+use crate::generated_columns::tests::{index, table};
+use crate::index_rows::IndexRows;
 
 /// Returns a table with index 1 on a stored column and index 2 on a virtual one.
 fn indexed_table() -> TableInfo {
     let mut table = table(&["id", "a", "b", "c", "d", "v = b + c"]);
     for (id, offset) in [(1, 1), (2, 5)] {
-        let name = table.columns[offset].name.clone();
-        table.indexes.push(IndexInfo {
-            id,
-            name: name.clone(),
-            columns: vec![IndexColumn {
-                name,
-                offset,
-                length: -1,
-                descending: false,
-                unknown: Default::default(),
-            }],
-            state: SchemaState::Public,
-            comment: String::new(),
-            unique: false,
-            primary: false,
-            invisible: false,
-            condition: String::new(),
-            multi_valued: false,
-            fulltext: None,
-            spatial: false,
-            has_cells: false,
-            vector: None,
-            using_btree: false,
-            value_version: 1,
-            readable_since: 0,
-            building_job: None,
-            implicit: false,
-            local: false,
-            global: Default::default(),
-            unknown: Default::default(),
-        });
+        table.indexes.push(index(&table, id, &[offset]));
     }
     table
 }
@@ -88,7 +59,8 @@ async fn digests(store: &StoreRef, id: i64, projection: Option<&Projection>) -> 
         options,
         limiter: None,
     };
-    let verified = verification.digest_expected_entries(projection, &mut extender, &mut encoders, |_| Ok(()));
+    let mut rows = IndexRows::new(&table, &[id], extender).unwrap();
+    let verified = verification.digest_expected_entries(projection, &mut rows, &mut encoders, |_| Ok(()));
     (built, verified.await.unwrap()[0])
 }
 

@@ -100,5 +100,5 @@ fn is_read_plainly(scan: &TableScan) -> bool {
         && !scan.reverse
         && scan.skip.is_none()
         && scan.limit.is_none()
-        && scan.readers.extension.is_noop()
+        && scan.readers.extension.is_empty()
 }

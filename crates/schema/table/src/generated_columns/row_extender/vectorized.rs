@@ -1,0 +1,146 @@
+//! Computes the generated columns of many rows at a time, one column after the other.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ilmenite_codec::StoredRows;
+use ilmenite_expr::FastTextConverter;
+use ilmenite_types::column::Values;
+use ilmenite_types::{Column, Datum, TypeCode};
+
+use super::{RowExtender, RowExtenderState};
+use crate::error::Result;
+use crate::generated_columns::column_chunk::{ColumnChunk, MAX_CHUNK_ROWS, first_invalid_chunk};
+use crate::generated_columns::{CompiledGeneratedColumn, IndexSet};
+
+/// The most memory that the computed values of one chunk can take, unless the chunk has only one row.
+const MAX_COMPUTED_BYTES: usize = 4 << 20;
+/// The size assumed for the elements of a multi-valued index in one row.
+const ARRAY_BYTES: usize = 64 << 10;
+
+impl RowExtender {
+    /// Returns the number of rows whose columns may be computed together.
+    pub(crate) fn chunk_rows(&self) -> usize {
+        let columns = self.state.iter().flat_map(|state| &state.plan.computed);
+        let row_bytes = columns.fold(1, |sum: usize, column| sum.saturating_add(column.max_bytes()));
+        (MAX_COMPUTED_BYTES / row_bytes).clamp(1, MAX_CHUNK_ROWS)
+    }
+
+    /// Returns whether the column at `position` is added to rows, instead of being read from them.
+    pub(crate) fn adds(&self, position: usize) -> bool {
+        let mut added = self.state.iter().flat_map(|state| &state.plan.added);
+        added.any(|column| column.position == position)
+    }
+
+    /// Computes the columns of the rows in `range`. Also returns the partial indexes that exclude each row.
+    pub(crate) fn compute(
+        &self,
+        rows: &StoredRows,
+        range: Range<usize>,
+    ) -> Result<(ColumnChunk, Vec<IndexSet>)> {
+        let mut excluded = vec![IndexSet::default(); range.len()];
+        let Some(state) = &self.state else {
+            return Ok((ColumnChunk::default(), excluded));
+        };
+        let (plan, mut row) = (&state.plan, vec![Datum::Null; state.row.len()]);
+        let mut chunk = ColumnChunk::decode(rows, range, &plan.decoder, &plan.input_positions, row.len())?;
+        for (at, column) in plan.computed.iter().enumerate() {
+            let values = match state.vectorized_values(at, &chunk) {
+                Some(values) => values,
+                None => state.values_by_row(at, rows, &chunk, &mut row)?,
+            };
+            chunk.batch.columns[column.position] = Some(values);
+        }
+        for (index, condition) in &plan.conditions {
+            let mut reads = Vec::new();
+            condition.slots(&mut reads);
+            for (at, excluded) in excluded.iter_mut().enumerate() {
+                chunk.load_row(at, &reads, &mut row);
+                if condition.eval_bool(&row, &plan.context)? != Some(true) {
+                    excluded.insert(*index);
+                }
+            }
+        }
+        Ok((chunk, excluded))
+    }
+
+    /// Skips the rows from position `start` on whose columns can all be computed. Returns the next rows, among
+    /// which [`RowExtender::extend`] finds the failing row and its error.
+    pub fn next_suspect_rows(&self, rows: &StoredRows, start: usize) -> Option<Range<usize>> {
+        first_invalid_chunk(start..rows.len(), self.chunk_rows(), |chunk| {
+            self.compute(rows, chunk).is_ok()
+        })
+    }
+}
+
+impl RowExtenderState {
+    /// Evaluates computed column `at` for the whole chunk. Returns `None` if the column has special rules, if its
+    /// intermediate values may be long, or if a row fails.
+    fn vectorized_values(&self, at: usize, chunk: &ColumnChunk) -> Option<Arc<Column>> {
+        let (column, context) = (&self.plan.computed[at], &self.plan.context);
+        let has_special_rules = self.plan.retained[at].is_some()
+            || column.is_shadow
+            || column.truncating_context.is_some()
+            || column.requires_member_names;
+        if has_special_rules || !column.value.is_bounded_by_its_columns() {
+            return None;
+        }
+        let values = column
+            .value
+            .exact_column(&chunk.batch, &chunk.all, context)
+            .ok()?;
+        if column.stores_unchanged(&values) {
+            return Some(values);
+        }
+        let converted = (0..values.len()).map(|row| column.convert(values.datum(row), context).ok());
+        Some(Arc::new(Column::of_datums(converted.collect::<Option<_>>()?)))
+    }
+
+    fn values_by_row(
+        &self,
+        at: usize,
+        rows: &StoredRows,
+        chunk: &ColumnChunk,
+        row: &mut [Datum],
+    ) -> Result<Arc<Column>> {
+        let (column, mut values) = (&self.plan.computed[at], Vec::with_capacity(chunk.all.len()));
+        let reads = [&column.reads[..], &[column.position]].concat();
+        for (nth, position) in chunk.stored_positions.iter().enumerate() {
+            ilmenite_base::background::yield_periodically(nth);
+            chunk.load_row(nth, &reads, row);
+            let stored = match self.plan.retained[at] {
+                Some(_) => Bytes::copy_from_slice(rows.value(*position)),
+                None => Bytes::new(),
+            };
+            values.push(self.plan.value(at, &stored, row, self.reuses_shadows)?);
+        }
+        Ok(Arc::new(Column::new(Values::Datums(values))))
+    }
+}
+
+impl CompiledGeneratedColumn {
+    /// Returns the size of the column's largest value.
+    fn max_bytes(&self) -> usize {
+        let ty = &self.field_type;
+        match ty.tp {
+            _ if self.elements.is_some() => ARRAY_BYTES,
+            TypeCode::Json | TypeCode::MediumBlob | TypeCode::LongBlob => usize::MAX,
+            TypeCode::TinyBlob | TypeCode::Blob => u16::MAX.into(),
+            _ => size_of::<Datum>() + 4 * usize::try_from(ty.flen).unwrap_or(0),
+        }
+    }
+
+    /// Returns whether the expression's results are strings that need no conversion to the column's type.
+    fn stores_unchanged(&self, values: &Column) -> bool {
+        let Values::Text(texts) = &values.values else {
+            return false;
+        };
+        let converter = FastTextConverter::new(self.value.field_type(), &self.field_type);
+        let fits = |at: usize| match values.is_null(at) {
+            true => !self.field_type.is_not_null(),
+            false => converter.keeps(texts.get(at)),
+        };
+        self.elements.is_none() && (0..values.len()).all(fits)
+    }
+}
