@@ -337,6 +337,8 @@ impl EmbeddedIngest {
 
 /// Converts the pairs of an ingest to entries.
 struct EntryEncoder {
+    ts: Timestamp,
+    entries: u64,
     suffix: [u8; format::SUFFIX_LEN],
     /// The kind byte to put before each value, or `None` if the values already have one.
     kind: Option<u8>,
@@ -349,6 +351,8 @@ struct EntryEncoder {
 impl EntryEncoder {
     fn new(ts: Timestamp, encoded: bool) -> Self {
         EntryEncoder {
+            ts,
+            entries: 0,
             suffix: format::suffix(ts),
             kind: (!encoded).then_some(format::KIND_PUT),
             first_entry: Vec::new(),
@@ -372,10 +376,10 @@ impl EntryEncoder {
             self.entry.clear();
             keyspace.encode_key(key, &mut self.entry);
             self.entry.extend_from_slice(&self.suffix);
+            if self.first_entry.is_empty() {
+                self.first_entry.clone_from(&self.entry);
+            }
             if let Some(record) = &mut record {
-                if self.first_entry.is_empty() {
-                    self.first_entry.clone_from(&self.entry);
-                }
                 self.raw.clear();
                 self.raw.extend(self.kind);
                 self.raw.extend_from_slice(value);
@@ -386,7 +390,28 @@ impl EntryEncoder {
         if let Some((logged, record)) = logged.zip(record) {
             logged.append(record, self.kind.is_some());
         }
+        self.entries += batch.len() as u64;
         Ok(())
+    }
+
+    /// Returns the number of entries in the SSTs whose key ranges overlap the entries written so far.
+    fn overlapped_entries(&self, keyspace: &VersionedKeyspace) -> u64 {
+        let (last, mut entries) = (format::split(&self.entry).map(|(key, _)| key), 0);
+        hidden_api::for_each_sst(&keyspace.inner, |sst| {
+            let first = format::split(sst.first_key).map(|(key, _)| key);
+            if first <= last && *self.first_entry <= *sst.last_key {
+                entries += sst.entries;
+            }
+        });
+        entries
+    }
+
+    /// Counts the versions that the ingest may supersede, up to `max_entries`, so that garbage collection sweeps a
+    /// rewritten table. A large transaction, whose values are already encoded, counts its own.
+    fn count_garbage(&self, keyspace: &VersionedKeyspace, max_entries: u64) {
+        if self.kind.is_some() {
+            keyspace.garbage.add(self.entries.min(max_entries), self.ts);
+        }
     }
 }
 
@@ -452,6 +477,7 @@ fn write_batch(
     }
     keyspaces.prepare_write(&keyspace.prefix, size)?;
     finish(core, keyspace, |current| {
+        encoder.count_garbage(current, u64::MAX);
         let mut batch = keyspaces.db.batch().durability(Some(mode));
         for (entry, raw) in entries {
             current.insert(&mut batch, entry, raw);
@@ -495,7 +521,8 @@ fn write_ssts(
                 }
                 let failed = |error| keyspaces.map_manifest_error(&keyspace.inner, error);
                 let ssts = ssts.finish(&keyspaces.db).map_err(failed)?;
-                let outcome = finish(core, keyspace, |_| {
+                let outcome = finish(core, keyspace, |current| {
+                    encoder.count_garbage(current, encoder.overlapped_entries(current));
                     ssts.attach().map_err(failed)?;
                     logged
                         .as_mut()

@@ -243,3 +243,29 @@ async fn safe_point_never_passes_a_transaction_that_is_beginning() {
         collector.join().unwrap();
     }
 }
+
+#[tokio::test]
+async fn gc_removes_the_versions_that_an_ingest_supersedes() {
+    // The partition is in a dedicated keyspace, and then in a slot.
+    for dedicated_keyspaces in [8, 0] {
+        let dir = tempfile::tempdir().unwrap();
+        let options = EmbeddedOptions {
+            gc_life_time: Duration::ZERO,
+            gc_interval: Duration::from_secs(3600),
+            ..sharing_options(dedicated_keyspaces, 1 << 20)
+        };
+        let s = open_with(&dir, options);
+        for (row, superseded) in [("old", 0), ("new", 2)] {
+            let ts = s.timestamp().await.unwrap();
+            let mut ingest = s.ingest(KeyRange::prefix(b"pA"), ts).await.unwrap();
+            let mut batch = KvBatch::new();
+            batch.push(b"pA1", row.as_bytes());
+            batch.push(b"pA2", row.as_bytes());
+            ingest.write(&batch).await.unwrap();
+            ingest.finish().await.unwrap();
+            settle().await;
+            assert_eq!(s.run_gc().unwrap(), superseded);
+        }
+        assert_eq!(versions(&s, "pA1").await, 1);
+    }
+}
