@@ -13,6 +13,10 @@ use lsm_tree::compaction::{Leveled, PullDown};
 
 /// The number of SSTs in level 0 at which fjall's workers would merge them.
 pub(super) const WORKER_THRESHOLD: u8 = u8::MAX;
+/// The number of SSTs in level 0 at which the store's own compactions merge them.
+const THRESHOLD: u8 = 4;
+/// The most SSTs that may wait in level 0 because an ingest has written them.
+const MAX_WAITING_SSTS: usize = WORKER_THRESHOLD as usize / 2;
 
 /// Returns fjall's default options for a new keyspace, except that fjall's workers do not compact it, and
 /// that the indexes of its SSTs are in the block cache. Pinned indexes would grow with the data.
@@ -38,8 +42,31 @@ fn unseen_before(db: &Database) -> SeqNo {
 
 /// Runs the next step of leveled compaction, if the keyspace needs one.
 pub fn step(db: &Database, keyspace: &Keyspace) -> fjall::Result<()> {
-    let strategy = Arc::new(Leveled::default());
+    if is_merge_premature(keyspace) {
+        return Ok(());
+    }
+    let strategy = Arc::new(Leveled::default().with_l0_threshold(THRESHOLD));
     Ok(keyspace.tree.compact(strategy, unseen_before(db))?)
+}
+
+/// Returns whether level 0 is due for a merge only because a large ingest consists of many SSTs.
+///
+/// Reads pay for each sorted run, and not for each SST. An ingest that overlaps other data has usually rewritten
+/// it, so a merge would now copy both versions, and again after garbage collection has removed the old one.
+fn is_merge_premature(keyspace: &Keyspace) -> bool {
+    let (version, threshold) = (keyspace.tree.current_version(), usize::from(THRESHOLD));
+    let level = version.l0();
+    let tables = level.iter().flat_map(|run| run.iter());
+    let flushed = tables.filter(|table| table.global_seqno() == 0).count();
+    if !(threshold..=MAX_WAITING_SSTS).contains(&level.table_count())
+        || flushed.max(level.run_count()) >= threshold
+    {
+        return false;
+    }
+    // A single run that overlaps nothing is moved to a lower level, which costs nothing.
+    let range = level.aggregate_key_range();
+    let mut lower_runs = version.iter_levels().skip(1).flat_map(|level| level.iter());
+    level.run_count() > 1 || lower_runs.any(|run| !run.get_overlapping(&range).is_empty())
 }
 
 /// Merges all SSTs into the last level, which discards the tombstones and the entries that they remove. The

@@ -14,6 +14,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::{BLOCK_BYTES, SstWriter};
+use crate::merges;
 use crate::sst_files::find_corrupt;
 use ilmenite_storage_testing::fjall_control::{compact, open_with_workers};
 
@@ -212,4 +213,22 @@ fn repeated_key_is_refused() {
     let mut ssts = SstWriter::new(&keyspace);
     ssts.add(b"k", None, b"").unwrap();
     ssts.add(b"k", None, b"").unwrap();
+}
+
+#[test]
+fn overlapping_ingests_are_merged_only_when_they_form_many_runs() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Database::builder(dir.path()).open().unwrap();
+    let keyspace = db.keyspace("rows", merges::keyspace_options).unwrap();
+    let entries = Entries::from_iter((0..50u8).map(|key| (vec![key], vec![0; 1000])));
+    let runs_after_ingest = |_| {
+        write(&keyspace, 1, &entries)
+            .finish(&db)
+            .unwrap()
+            .attach()
+            .unwrap();
+        merges::step(&db, &keyspace).unwrap();
+        keyspace.tree.l0_run_count()
+    };
+    assert_eq!([(); 5].map(runs_after_ingest), [0, 1, 2, 3, 0]);
 }
