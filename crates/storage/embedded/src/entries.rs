@@ -28,6 +28,12 @@ pub(crate) struct FjallEntryIter {
     given: bool,
 }
 
+/// Returns the user's value, if the entry stores it in full.
+#[inline]
+fn user_value(raw: &[u8]) -> Option<&[u8]> {
+    format::decode_value(raw).flatten()
+}
+
 impl FjallEntryIter {
     fn step(&mut self) -> fjall::Result<()> {
         self.at = self.iter.next().transpose()?;
@@ -157,10 +163,21 @@ impl EntryIter {
         batch: &mut KvBatch,
     ) -> usize {
         match self {
-            EntryIter::Tables(iter) => {
-                iter.copy_rows(wanted, sees, |raw| format::decode_value(raw).flatten(), batch)
-            }
+            EntryIter::Tables(iter) => iter.copy_rows(wanted, sees, user_value, batch),
             EntryIter::Engine(_) => 0,
+        }
+    }
+
+    /// Works like `copy_rows` for [`SstIter::merge_rows`].
+    pub(crate) fn merge_rows(
+        &mut self,
+        wanted: &RowCopyOptions<'_>,
+        sees: impl Fn(Timestamp) -> bool,
+        batch: &mut KvBatch,
+    ) -> fjall::Result<usize> {
+        match self {
+            EntryIter::Tables(iter) => iter.merge_rows(wanted, sees, user_value, batch),
+            EntryIter::Engine(_) => Ok(0),
         }
     }
 

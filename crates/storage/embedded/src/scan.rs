@@ -364,7 +364,7 @@ impl EmbeddedScan {
             if is_deleted {
                 self.pass_deleted();
             } else if rows_may_follow {
-                let copied = self.copy_rows(batch);
+                let copied = self.copy_rows(batch)?;
                 if walked % 64 + copied >= 64 {
                     background::yield_if_due();
                 }
@@ -374,16 +374,16 @@ impl EmbeddedScan {
         Ok(())
     }
 
-    /// Copies the rows that follow the current row of a table or index in bulk. Stops at the first entry that
-    /// is not the newest visible version of a live row. Returns the number of rows copied.
-    fn copy_rows(&mut self, batch: &mut KvBatch) -> usize {
+    /// Copies the rows that follow the current row of a table or index in bulk, as long as they are live and
+    /// visible. Returns the number of rows copied.
+    fn copy_rows(&mut self, batch: &mut KvBatch) -> Result<usize> {
         let Some(Cursor {
             iter: Some(iter),
             segment,
             ..
         }) = &mut self.cursor
         else {
-            return 0;
+            return Ok(0);
         };
         let wanted = RowCopyOptions {
             prefix: &segment.keyspace.prefix,
@@ -393,14 +393,20 @@ impl EmbeddedScan {
             batch_bytes: self.options.batch_bytes,
         };
         let (times, at) = (&self.view.times, self.ts);
-        let copied = iter.copy_rows(&wanted, |ts| times.sees(ts, at), batch);
+        let sees = |ts| times.sees(ts, at);
+        let mut copied = iter.copy_rows(&wanted, sees, batch);
+        // A scan that may still fill the range cache counts the old versions, to decide when to do so.
+        if copied == 0 && (self.options.bypass_cache || self.fills >= MAX_FILLS) {
+            let merged = iter.merge_rows(&wanted, sees, batch);
+            copied = merged.map_err(|e| segment.keyspace.read_error(e))?;
+        }
         if copied > 0 {
             self.remaining -= copied;
             self.wasted = self.wasted.saturating_sub(copied as u32);
             let last = &batch.key(batch.len() - 1)[wanted.prefix.len()..];
             last.clone_into(self.decided.get_or_insert_default());
         }
-        copied
+        Ok(copied)
     }
 
     /// Skips an entry that is either an older version of a key whose visible version was already found

@@ -254,3 +254,31 @@ async fn short_scan_does_not_reallocate_its_batch() {
         assert!(room(100, 1) < 100);
     }
 }
+
+#[tokio::test]
+async fn scan_merges_rewritten_rows_in_bulk() {
+    let dir = tempfile::tempdir().unwrap();
+    let (s, mut expected) = filled(&dir).await;
+    let before = (s.timestamp().await.unwrap(), expected.clone());
+    for (step, value) in [(1, "first"), (3, "second")] {
+        let rewritten = expected.iter_mut().step_by(step).map(|(key, row)| {
+            value.clone_into(row);
+            (&key[..], value)
+        });
+        let (rows, at) = (Vec::from_iter(rewritten), s.timestamp().await.unwrap());
+        ingest(&s, KeyRange::prefix(b"pA"), at, &rows).await;
+    }
+    write(&s, &[(&expected.remove(5000).0, None)]).await;
+    let after = (s.timestamp().await.unwrap(), expected);
+    let range = KeyRange::new(key(0), key(9000));
+    for ((ts, rows), len) in [(before, 9000), (after, 8999)] {
+        // Retry, because a background compaction can force a scan to use fjall's iterator.
+        let reads_ssts = (0..100).any(|_| {
+            STEPS.set(0);
+            let (found, in_tables) = read(&s, s.core.keyspaces.view(), ts, &range, false);
+            assert_eq!(found, rows[..len]);
+            in_tables && (len == 9000 || STEPS.get() < ROWS / 4)
+        });
+        assert!(reads_ssts, "{} steps", STEPS.get());
+    }
+}

@@ -1,10 +1,20 @@
-//! The fast path of forward scans: a tight loop that copies rows from an SST block to a result batch. It
-//! handles the common case in which each row has one version.
+//! The fast paths of forward scans: tight loops that copy rows to a result batch. `copy_rows` handles rows that
+//! have one version and follow each other in one block. `merge_rows` handles sorted runs that interleave.
+
+use std::cmp::Ordering;
 
 use super::SstIter;
 use super::source::is_joined;
 use crate::entry_key;
+use ilmenite_store::key_order::order;
 use ilmenite_store::{KvBatch, Timestamp};
+
+/// The most rows that one call of `merge_rows` copies, so that its caller can yield the CPU.
+const MAX_MERGED_ROWS: usize = 256;
+/// The most old versions of a row that `merge_rows` passes. Its caller seeks past further ones.
+const MAX_OLD_VERSIONS: usize = 4;
+/// The number of consecutive entries from one source at which `merge_rows` leaves the rest to `copy_rows`.
+const MAX_STREAK: usize = 8;
 
 /// The parameters of a bulk copy of rows from one partition.
 pub struct RowCopyOptions<'r> {
@@ -85,5 +95,89 @@ impl SstIter {
             true
         });
         batch.len() - before
+    }
+
+    /// Works like `copy_rows`, but takes the rows from all sources and passes their older versions, as a table has
+    /// them after a rewrite. The iterator is left before the first entry that was neither copied nor passed.
+    #[inline(never)]
+    pub fn merge_rows(
+        &mut self,
+        wanted: &RowCopyOptions<'_>,
+        sees: impl Fn(Timestamp) -> bool,
+        user_value: impl Fn(&[u8]) -> Option<&[u8]>,
+        batch: &mut KvBatch,
+    ) -> fjall::Result<usize> {
+        let (before, mut streak) = (batch.len(), 0);
+        if self.sources.len() < 2 {
+            return Ok(0);
+        }
+        let most_rows = before + wanted.rows.min(MAX_MERGED_ROWS);
+        while let Some(passed) = self.pass_versions(&batch.key(batch.len() - 1)[wanted.prefix.len()..])?
+            && let Some(lead) = self.sole_lead()
+        {
+            streak = if passed == 1 && lead == self.lead {
+                streak + 1
+            } else {
+                0
+            };
+            self.lead = lead;
+            let source = &self.sources[lead];
+            let is_full = batch.len() >= most_rows || batch.bytes() >= wanted.batch_bytes;
+            if is_full || streak == MAX_STREAK || source.is_tombstone() {
+                break;
+            }
+            let (Some((key, ts)), Some(value)) = (entry_key::split(source.key()), user_value(source.value()))
+            else {
+                break;
+            };
+            if !sees(ts) || wanted.end.is_some_and(|end| order(key, end).is_ge()) {
+                break;
+            }
+            batch.push_prefixed(wanted.prefix, key, if wanted.key_only { &[] } else { value });
+        }
+        self.choose();
+        self.given = false;
+        Ok(batch.len() - before)
+    }
+
+    /// Advances the sources past the versions of `key`, and returns the number of those versions. Returns `None`
+    /// if there are too many.
+    #[inline(always)]
+    fn pass_versions(&mut self, key: &[u8]) -> fjall::Result<Option<usize>> {
+        let is_version = |entry: &[u8]| {
+            entry.len() == key.len() + entry_key::SUFFIX_LEN && order(&entry[..key.len()], key).is_eq()
+        };
+        let mut passed = 0;
+        for source in &mut self.sources {
+            while !source.has_ended() && is_version(source.key()) {
+                // The remaining sources may now have entries whose tombstones were passed. They are all old
+                // versions of `key`, which the caller ignores.
+                if passed > MAX_OLD_VERSIONS {
+                    return Ok(None);
+                }
+                source.advance()?;
+                passed += 1;
+            }
+        }
+        Ok(Some(passed))
+    }
+
+    /// Returns the source with the smallest key, unless another source has the same key.
+    #[inline(always)]
+    fn sole_lead(&self) -> Option<usize> {
+        let mut heads = self
+            .sources
+            .iter()
+            .enumerate()
+            .filter(|(_, source)| !source.has_ended());
+        let (mut lead, mut is_tied) = (heads.next()?, false);
+        for head in heads {
+            match order(head.1.key(), lead.1.key()) {
+                Ordering::Less => (lead, is_tied) = (head, false),
+                Ordering::Equal => is_tied = true,
+                Ordering::Greater => {}
+            }
+        }
+        (!is_tied).then_some(lead.0)
     }
 }

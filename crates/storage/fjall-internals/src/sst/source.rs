@@ -137,11 +137,13 @@ impl Source {
         }
     }
 
+    #[inline]
     pub(super) fn is_tombstone(&self) -> bool {
         self.head.tombstone
     }
 
     /// Returns whether the source is exhausted, in which case it has no current entry.
+    #[inline]
     pub(super) fn has_ended(&self) -> bool {
         self.ended
     }
