@@ -36,7 +36,7 @@ mod partition;
 mod words;
 
 pub use decode::IndexDecoder;
-pub use encode::{IndexEncoder, RowEntries};
+pub use encode::{ChunkPosition, EncodedEntries, IndexEncoder, RowEntries};
 pub use handle_encoder::HandleEncoder;
 pub use key_parts::KeyPartEncoder;
 pub use partition::renumber_partition;

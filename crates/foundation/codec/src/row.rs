@@ -6,11 +6,14 @@
 //! Ids take one byte and offsets take two. In a large row (an id above 255, or more than 65535 bytes of
 //! data), both take four bytes. A checksum may follow the data, and is ignored when reading.
 
+mod chunk;
 mod decode;
 mod encode;
 mod vectorized;
 mod view;
 
+pub(crate) use chunk::RowCells;
+pub use chunk::{CellVector, RowChunk};
 pub use decode::RowDecoder;
 pub(crate) use decode::handle_column;
 pub(crate) use encode::column_id;

@@ -10,11 +10,10 @@ use bytes::Bytes;
 use ilmenite_alter::{DdlError, ImportInto, JobId, Result, VerifyLevel};
 use ilmenite_base::{ErrorClass, json_codec};
 use ilmenite_catalog::{IndexId, IndexInfo, TableId, TableInfo};
-use ilmenite_codec::IndexEncoder;
 use ilmenite_codec::key::{decode_table_id, index_prefix, record_prefix};
 use ilmenite_sort::{DuplicatePolicy, PlannedRange, RunSet};
 use ilmenite_store::{EntryDigest, KeyRange, Timestamp};
-use ilmenite_table::{IndexCodec, IndexRows, RepartitionCopier, RowExtender, ranges_only_in, whole_tables};
+use ilmenite_table::{IndexEntries, RepartitionCopier, RowExtender, ranges_only_in, whole_tables};
 use ilmenite_task::{Task, TaskError};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -252,20 +251,12 @@ impl BuildMeta {
         table.map_or_else(Vec::new, |table| index_prefix(table, id).to_vec())
     }
 
-    /// Returns the encoders that produce these indexes' entries from stored rows. For a partitioned table,
-    /// the caller must set the partition.
-    pub(crate) fn encoders(&self, ids: &[IndexId]) -> Result<Vec<IndexEncoder>> {
-        let encoder = |id: &IndexId| Ok(IndexCodec::new(&self.table, self.index(*id)?)?.encoder()?);
-        let indexes = ids.iter().filter(|id| **id > COPIES);
-        indexes.map(encoder).collect()
-    }
-
-    /// Returns the converter that computes the virtual columns and expressions that these indexes contain. It
-    /// assumes that rows already contain all of their stored columns.
-    pub(crate) fn index_rows(&self, ids: &[IndexId]) -> Result<IndexRows> {
+    /// Returns the generator of these indexes' entries. It assumes that rows already contain all of their stored
+    /// columns. For a partitioned table, the caller must set the partition.
+    pub(crate) fn index_entries(&self, ids: &[IndexId]) -> Result<IndexEntries> {
         let indexes: Vec<IndexId> = ids.iter().copied().filter(|id| *id > COPIES).collect();
         let extender = RowExtender::for_indexes_of_complete_rows(&self.table, &indexes)?;
-        Ok(IndexRows::new(&self.table, &indexes, extender)?)
+        Ok(IndexEntries::new(&self.table, &indexes, extender)?)
     }
 
     pub fn index_name(&self, id: IndexId) -> String {

@@ -9,15 +9,12 @@ mod import_rows;
 mod row_copy;
 
 use ilmenite_alter::{BuildFailure, DdlError};
-use ilmenite_base::background;
 use ilmenite_catalog::{IndexId, TableId};
-use ilmenite_codec::IndexEncoder;
-use ilmenite_codec::key::decode_record_handle;
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_sort::{RunSetBuilder, RunSorter, SortedEntries, SortedRun, SorterOptions};
 use ilmenite_stats::{PartialStatistics, StatisticsDetail};
 use ilmenite_store::{EntryDigest, KvBatch};
-use ilmenite_table::{IndexRows, Projection};
+use ilmenite_table::{IndexEntries, Projection};
 use ilmenite_task::{Bottleneck, Progress, SubtaskContext, TaskError};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -43,16 +40,6 @@ use row_copy::RowCopyState;
 /// `FORCED_CHECKPOINT_INTERVALS`.
 const EARLY_CHECKPOINT_INTERVALS: f64 = 0.25;
 const FORCED_CHECKPOINT_INTERVALS: f64 = 4.0;
-
-/// Works like `map_err(DdlError::from)?`, which would copy each value through the memory of a large result.
-macro_rules! try_row {
-    ($result:expr) => {
-        match $result {
-            Ok(value) => value,
-            Err(error) => return Err(DdlError::from(error).into()),
-        }
-    };
-}
 
 /// The state of a subtask, which is also its checkpoint.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -214,8 +201,7 @@ struct ReadPass<'a> {
     ids: &'a [IndexId],
     /// For each index, the prefix that its keys are sorted without.
     prefixes: Vec<Vec<u8>>,
-    index_rows: IndexRows,
-    encoders: Vec<IndexEncoder>,
+    entries: IndexEntries,
     /// One sorter per index. Empty in an in-memory shuffle, where `outbox` sends the entries to the nodes
     /// that sort them.
     sorters: Vec<RunSorter>,
@@ -225,7 +211,6 @@ struct ReadPass<'a> {
     row_copy: Option<RowCopyState<'a>>,
     /// The statistics collector of an import. It is dropped if collection fails.
     statistics: Option<PartialStatistics>,
-    buffers: [Vec<u8>; 2],
 }
 
 impl<'a> ReadPass<'a> {
@@ -268,8 +253,7 @@ impl<'a> ReadPass<'a> {
                 .iter()
                 .map(|id| shared.meta.key_prefix(*id, shared.partition))
                 .collect(),
-            index_rows: shared.meta.index_rows(ids)?,
-            encoders: shared.meta.encoders(ids)?,
+            entries: shared.meta.index_entries(ids)?,
             row_copy: match ids {
                 [COPIES] | [COPIES, SAVED_ROWS] => shared.meta.copier()?.map(|copier| {
                     RowCopyState::new(copier, &shared.meta.table, shared.context.subtask.ordinal)
@@ -280,7 +264,6 @@ impl<'a> ReadPass<'a> {
                 .shuffle_layout
                 .map(|layout| Outbox::new(shared.engine, shared.context, layout, ids, &state.sent)),
             statistics: None,
-            buffers: Default::default(),
             sorters,
             stored,
         })
@@ -312,10 +295,7 @@ impl<'a> ReadPass<'a> {
         let (ranges, mut batch) = (self.shared.part.ranges(), KvBatch::new());
         let mut checkpoints = Checkpoints::new(engine, context);
         while let Some(range) = state.position.remaining_range(&ranges) {
-            let table = meta.physical_id_of(&range);
-            self.encoders
-                .iter_mut()
-                .for_each(|encoder| encoder.set_table(table));
+            self.entries.set_table(meta.physical_id_of(&range));
             if let Some(validator) = &mut validator {
                 validator.begin_range(range.clone()).await?;
             }
@@ -428,41 +408,23 @@ impl<'a> ReadPass<'a> {
         if let Some(row_copy) = &mut self.row_copy {
             return row_copy.add_batch(rows, &mut self.sorters).await;
         }
-        let [mut key_buf, mut value_buf] = std::mem::take(&mut self.buffers);
         let lost = &self.shared.part.lost;
         let layout = self.shared.meta.layout.as_ref().filter(|_| !lost.is_empty());
-        let ranges = layout
-            .iter()
-            .flat_map(|layout| self.ids.iter().map(|id| layout.index_ranges(*id)));
-        let ranges: Vec<_> = ranges.collect();
-        for (index, (key, _)) in rows.iter().enumerate() {
-            background::yield_periodically(index);
-            let handle = try_row!(decode_record_handle(key));
-            let row = try_row!(self.index_rows.get(rows, index));
-            for (at, encoder) in self.encoders.iter_mut().enumerate() {
-                if !row.is_in_index(at) {
-                    continue;
-                }
-                let prefix_len = self.prefixes[at].len();
-                let mut entries = try_row!(encoder.entries(row.row, handle));
-                while try_row!(entries.next(&mut key_buf, &mut value_buf)).is_some() {
-                    let key = &key_buf[prefix_len..];
-                    if let Some(outbox) = &mut self.outbox {
-                        if let Some(range) = outbox.push(at, key, &value_buf) {
-                            outbox.send_and_push(range, key, &value_buf).await?;
-                        }
-                        continue;
-                    }
-                    let is_lost =
-                        |layout: &ShuffleLayout| lost.binary_search(&layout.find(&ranges[at], key)).is_ok();
-                    let sorter = &mut self.sorters[at];
-                    if layout.is_none_or(is_lost) && !sorter.push(key, &value_buf).map_err(sort_error)? {
-                        sorter.spill_and_push(key, &value_buf).await.map_err(sort_error)?;
-                    }
+        let mut cursor = self.entries.for_batch(rows);
+        while let Some((at, entries)) = cursor.next_entries().map_err(DdlError::from)? {
+            let prefix_len = self.prefixes[at].len();
+            let entries = entries.iter().map(|(key, value)| (&key[prefix_len..], value));
+            match (&mut self.outbox, layout) {
+                (Some(outbox), _) => outbox.add(at, entries).await?,
+                (None, None) => self.sorters[at].add_all(entries).await.map_err(sort_error)?,
+                (None, Some(layout)) => {
+                    let ranges = layout.index_ranges(self.ids[at]);
+                    let is_lost = |key| lost.binary_search(&layout.find(&ranges, key)).is_ok();
+                    let entries = entries.filter(|(key, _)| is_lost(key));
+                    self.sorters[at].add_all(entries).await.map_err(sort_error)?;
                 }
             }
         }
-        self.buffers = [key_buf, value_buf];
         Ok(())
     }
 

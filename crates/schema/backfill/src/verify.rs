@@ -3,11 +3,10 @@
 //! checks that each rewritten value equals the conversion of the old value.
 
 use ilmenite_alter::DdlError;
-use ilmenite_codec::IndexEncoder;
 use ilmenite_sort::{Duplicate, Duplicates, MAX_DUPLICATE_SAMPLES};
 use ilmenite_store::{EntryDigest, IngestConflict, KeyRange, KvBatch, ScanOptions};
 use ilmenite_table::{
-    ExpiredValueFilter, IndexRows, Projection, RangeDigest, RepartitionCopier, ValueCheck, rewrites_rows,
+    ExpiredValueFilter, IndexEntries, Projection, RangeDigest, RepartitionCopier, ValueCheck, rewrites_rows,
 };
 use ilmenite_task::{Progress, SubtaskContext, TaskError};
 use serde::{Deserialize, Serialize};
@@ -38,7 +37,7 @@ enum DigestSource {
     /// The copies that the rows should have.
     Copies(Box<RepartitionCopier>),
     /// The index entries that the rows should have.
-    Rows(Box<IndexRows>, Vec<IndexEncoder>, Option<Projection>),
+    Rows(Box<IndexEntries>, Option<Projection>),
 }
 
 impl DigestSource {
@@ -60,11 +59,7 @@ impl DigestSource {
             true => None,
             false => Projection::for_indexes(&meta.table, ids)?,
         };
-        Ok(DigestSource::Rows(
-            Box::new(meta.index_rows(ids)?),
-            meta.encoders(ids)?,
-            projection,
-        ))
+        Ok(DigestSource::Rows(Box::new(meta.index_entries(ids)?), projection))
     }
 
     async fn digests(
@@ -79,10 +74,9 @@ impl DigestSource {
                 Ok(vec![scan.digest_stored_copies(expired, on_batch).await?])
             }
             DigestSource::Copies(copier) => Ok(vec![scan.digest_copies(copier, on_batch).await?]),
-            DigestSource::Rows(rows, encoders, projection) => {
-                let table = meta.physical_id_of(&scan.range);
-                encoders.iter_mut().for_each(|encoder| encoder.set_table(table));
-                scan.digest_expected_entries(projection.as_ref(), rows, encoders, on_batch)
+            DigestSource::Rows(entries, projection) => {
+                entries.set_table(meta.physical_id_of(&scan.range));
+                scan.digest_expected_entries(projection.as_ref(), entries, on_batch)
                     .await
             }
         }

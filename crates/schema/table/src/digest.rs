@@ -1,15 +1,13 @@
 //! Computes digests of key ranges: either of the index entries that a range of rows requires, or of the
 //! entries actually stored.
 
-use ilmenite_base::background;
-use ilmenite_codec::IndexEncoder;
 use ilmenite_codec::key::{decode_record_handle, decode_table_id};
 use ilmenite_store::EntryDigest;
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Timestamp};
 
 use crate::error::Result;
 use crate::expired_values::ExpiredValueFilter;
-use crate::index_rows::IndexRows;
+use crate::index_entries::IndexEntries;
 use crate::limiter::ByteRateLimiter;
 use crate::projection::Projection;
 use crate::repartition_copier::RepartitionCopier;
@@ -73,33 +71,21 @@ impl RangeDigest<'_> {
         Ok(digest)
     }
 
-    /// Returns, for each encoder, the digest of the index entries that the rows in the range require.
-    /// `rows` must have been built for the same indexes. With a `projection` for them, `on_batch` may
-    /// receive rows that lack other columns.
+    /// Returns, for each index of `entries`, the digest of the entries that the rows in the range require. With a
+    /// `projection` for those indexes, `on_batch` may receive rows that lack other columns.
     pub async fn digest_expected_entries(
         self,
         projection: Option<&Projection>,
-        rows: &mut IndexRows,
-        encoders: &mut [IndexEncoder],
+        entries: &mut IndexEntries,
         mut on_batch: impl FnMut(&KvBatch) -> Result<()>,
     ) -> Result<Vec<EntryDigest>> {
-        let mut digests = vec![EntryDigest::default(); encoders.len()];
-        let (mut key, mut value) = (Vec::new(), Vec::new());
+        let mut digests = vec![EntryDigest::default(); entries.index_count()];
         self.for_each_batch(projection, |batch| {
             on_batch(batch)?;
-            for (index, (record_key, _)) in batch.iter().enumerate() {
-                background::yield_periodically(index);
-                let handle = decode_record_handle(record_key)?;
-                let row = rows.get(batch, index)?;
-                for (at, (encoder, digest)) in encoders.iter_mut().zip(&mut digests).enumerate() {
-                    if !row.is_in_index(at) {
-                        continue;
-                    }
-                    let mut entries = encoder.entries(row.row, handle)?;
-                    while entries.next(&mut key, &mut value)?.is_some() {
-                        digest.add(&key, &value);
-                    }
-                }
+            let mut cursor = entries.for_batch(batch);
+            while let Some((at, entries)) = cursor.next_entries()? {
+                let digest = &mut digests[at];
+                entries.iter().for_each(|(key, value)| digest.add(key, value));
             }
             Ok(())
         })

@@ -9,7 +9,7 @@
 //!   of FULLTEXT, SPATIAL and VECTOR indexes, and `fulltext.rs` supplies the tokenizer.
 //! - `generated_columns.rs`: evaluates generated columns and CHECK constraints. [`RowExtender`] adds unstored
 //!   generated columns to a stored row. DML encodes index entries from such rows.
-//! - `index_rows.rs` ([`IndexRows`]): computes the same columns for a batch of rows, for index builds and
+//! - `index_entries.rs` ([`IndexEntries`]): computes and encodes the entries of many rows, for index builds and
 //!   consistency checks.
 //! - `referential_actions.rs`: the rules for foreign key cascades that DML and replication share.
 //!   [`ChildRowSearch`] finds the rows that a cascade changes.
@@ -67,7 +67,7 @@ mod expired_values;
 mod fulltext;
 mod generated_columns;
 mod handle_maker;
-mod index_rows;
+mod index_entries;
 mod key_bounds;
 mod limiter;
 mod locked_keys;
@@ -108,7 +108,7 @@ pub use generated_columns::{
 };
 pub use handle_maker::HandleMaker;
 pub use ilmenite_coprocessor::Checksum as TableChecksum;
-pub use index_rows::{IndexRow, IndexRows};
+pub use index_entries::{BatchEntries, IndexEntries};
 pub use key_bounds::{has_unnumbered_row, max_auto_id, row_handles};
 pub use limiter::ByteRateLimiter;
 pub use locked_keys::{has_lockable_backfill, rewrites_rows, write_locked_keys};

@@ -138,6 +138,16 @@ impl RunSorter {
         }
     }
 
+    /// Works like `add` for each of the entries.
+    pub async fn add_all<'e>(&mut self, entries: impl Iterator<Item = (&'e [u8], &'e [u8])>) -> Result<()> {
+        for (key, value) in entries {
+            if !self.push(key, value)? {
+                self.spill_and_push(key, value).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns whether the buffer will probably be spilled within the next `entries` entries, so that
     /// spilling it now costs no additional run.
     pub fn is_nearly_full(&self, entries: usize) -> bool {

@@ -142,8 +142,12 @@ impl KvBatch {
         })
     }
 
-    /// Returns the buffer and each pair's (key start, value start, value end) offsets, so that values can be
-    /// sliced out without copying.
+    /// Returns the buffer and each pair's (key start, value start, value end) offsets.
+    pub fn parts(&self) -> (&[u8], &[(u32, u32, u32)]) {
+        (&self.data, &self.entries)
+    }
+
+    /// Works like `parts`, so that values can be sliced out without copying.
     pub fn into_parts(mut self) -> (bytes::Bytes, Vec<(u32, u32, u32)>) {
         // Shrink a mostly empty buffer, because any slice keeps the whole allocation alive and memory
         // accounting cannot see the spare capacity.

@@ -1,6 +1,8 @@
-//! Encodes index entries from stored rows. This is the hot loop of an index build.
+//! Encodes index entries from stored rows. Index builds encode many rows at a time; see `vectorized`.
 
+mod column;
 mod terms;
+mod vectorized;
 
 use jiff::tz::TimeZone;
 
@@ -11,45 +13,15 @@ use crate::array;
 use crate::column::{ValueEncoding, put_int, put_uint};
 use crate::fulltext::append_handle;
 use crate::key::{INDEX_PREFIX_LEN, TABLE_PREFIX_LEN, index_prefix, table_prefix};
-use crate::memcomparable::{INT_FLAG, NULL_FLAG, UINT_FLAG, i64_bytes};
-use crate::row::{Cell, HandleLayout, RowView, RowWriter, column_id, handle_column};
+use crate::memcomparable::{NULL_FLAG, i64_bytes};
+use crate::row::{Cell, HandleLayout, RowCells, RowView, RowWriter, column_id};
 use crate::{ColumnCodec, ColumnId, HandleRef};
+use column::ColumnLookup;
+pub(super) use column::{Buffers, Column};
 use ilmenite_types::{Datum, Error, Result};
 use terms::Terms;
-
-/// The location of a column's value: the row or its handle.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum IndexColumnSource {
-    Row,
-    IntHandle,
-    /// The value is in the row or, if the row omits the column, in the n-th column of the row's clustered
-    /// primary key.
-    RowOrHandle(usize),
-}
-
-/// Scratch buffers that are reused for every value.
-#[derive(Debug, Default)]
-pub(super) struct Buffers {
-    /// The buffer for collation sort keys.
-    scratch: Vec<u8>,
-    /// The buffer for a handle column converted to the row encoding.
-    cell: Vec<u8>,
-}
-
-/// A column prepared for index encoding. `codec` applies the index prefix length.
-#[derive(Debug)]
-pub(super) struct Column {
-    id: ColumnId,
-    codec: ColumnCodec,
-    source: IndexColumnSource,
-    /// Whether the key needs only a prefix of the value in the handle, or needs it in another collation.
-    recodes_handle: bool,
-    descending: bool,
-    /// The value for rows that do not store the column, pre-encoded in both the key encoding and the row
-    /// encoding. The row encoding is `None` for NULL.
-    missing_part: Vec<u8>,
-    missing_cell: Option<Vec<u8>>,
-}
+use vectorized::KeyParts;
+pub use vectorized::{ChunkPosition, EncodedEntries};
 
 /// A column that is written to an entry's restored data, from which the decoder recovers original strings.
 #[derive(Debug)]
@@ -58,16 +30,6 @@ struct RestoredDataColumn {
     column: Column,
     /// Whether only the number of trailing spaces is stored, instead of the string.
     as_spaces: bool,
-}
-
-/// The result of looking up a column in a row and its handle.
-enum ColumnLookup<'a> {
-    Null,
-    Cell(&'a [u8]),
-    /// A column of the common handle, in key encoding.
-    Part(&'a [u8]),
-    Int(i64),
-    Missing,
 }
 
 /// An encoder that builds the entries of one index from stored rows. It is prepared once and does not
@@ -92,6 +54,8 @@ pub struct IndexEncoder {
     /// The byte offset, within the encoded array, of the element whose index entry is being encoded.
     element: usize,
     terms: Option<Box<Terms>>,
+    /// The encoded values of each column for the current chunk of rows.
+    parts: Vec<KeyParts>,
 }
 
 /// A cursor over the entries that one row has in an index.
@@ -113,33 +77,11 @@ impl RowEntries<'_> {
         let Some(at) = self.next.take() else {
             return Ok(None);
         };
-        if let Some(terms) = &self.encoder.terms {
-            key.clone_from(&terms.key_prefix);
-            value.clear();
-            if !terms.extractor.write(at, key, value) {
-                return Ok(None);
-            }
-            self.next = Some(at + 1);
-            append_handle(self.handle, key);
-            return Ok(Some(false));
-        }
-        if let Some(column) = self.encoder.array
-            && let Cell::Value(cell) = RowView::new(self.row)?.find(self.encoder.columns[column].id)?
-        {
-            let Some(element) = array::element(cell, at) else {
-                return Ok(None);
-            };
-            self.encoder.element = at;
-            self.next = Some(array::next(element, at));
-        }
         key.clear();
         value.clear();
-        Ok(Some(self.encoder.encode_row(
-            self.row,
-            self.handle,
-            key,
-            value,
-        )?))
+        let row = RowView::new(self.row)?;
+        self.encoder
+            .encode_entry(&row, self.handle, (at, &mut self.next), key, value)
     }
 }
 
@@ -151,11 +93,7 @@ impl IndexEncoder {
             .iter()
             .map(|c| {
                 let codec = ColumnCodec::with_prefix(&c.field_type, c.prefix_len)?;
-                let column = Column::new(c.id, codec, &layout.handle, &c.missing)?;
-                Ok(Column {
-                    descending: c.descending,
-                    ..column
-                })
+                Ok(Column::new(c.id, codec, &layout.handle, &c.missing)?.in_order(c.descending))
             })
             .collect::<Result<Vec<_>>>()?;
         Ok(IndexEncoder {
@@ -172,6 +110,7 @@ impl IndexEncoder {
             buffers: Buffers::default(),
             writer: RowWriter::new(),
             terms: None,
+            parts: Vec::new(),
         })
     }
 
@@ -193,7 +132,7 @@ impl IndexEncoder {
     #[inline(always)]
     pub fn entries<'a>(&'a mut self, row: &'a [u8], handle: HandleRef<'a>) -> Result<RowEntries<'a>> {
         if self.terms.is_some() {
-            self.extract_terms(row, handle)?;
+            self.extract_terms(&RowView::new(row)?, handle)?;
         }
         Ok(RowEntries {
             encoder: self,
@@ -201,6 +140,40 @@ impl IndexEncoder {
             handle,
             next: Some(0),
         })
+    }
+
+    /// Writes the entry for the row's array element or term `at` to the empty `key` and `value`, and sets `next`
+    /// if the row may have another one. Returns `None` if the row has no such entry.
+    #[inline(always)]
+    fn encode_entry<'a>(
+        &mut self,
+        row: &impl RowCells<'a>,
+        handle: HandleRef<'a>,
+        (at, next): (usize, &mut Option<usize>),
+        key: &mut Vec<u8>,
+        value: &mut Vec<u8>,
+    ) -> Result<Option<bool>> {
+        if let Some(terms) = &self.terms {
+            key.extend_from_slice(&terms.key_prefix);
+            if !terms.extractor.write(at, key, value) {
+                return Ok(None);
+            }
+            *next = Some(at + 1);
+            append_handle(handle, key);
+            return Ok(Some(false));
+        }
+        if let Some(column) = self.array
+            && let Cell::Value(cell) = row.cell(self.columns[column].id)?
+        {
+            let Some(element) = array::element(cell, at) else {
+                return Ok(None);
+            };
+            self.element = at;
+            *next = Some(array::next(element, at));
+        }
+        let distinct = self.encode_key(row, handle, key)?;
+        self.encode_value(row, handle, distinct, value)?;
+        Ok(Some(distinct))
     }
 
     /// Appends the key and value of a row's entry, for an index with one entry per row.
@@ -228,13 +201,13 @@ impl IndexEncoder {
 
     // The steps of encoding are inlined, because results that pass through memory cause store-forwarding stalls.
     #[inline(always)]
-    fn encode_key(&mut self, row: &RowView<'_>, handle: HandleRef<'_>, key: &mut Vec<u8>) -> Result<bool> {
-        if matches!(handle, HandleRef::Int(_)) != self.int_handle {
-            return Err(Error::Corrupt {
-                what: "handle",
-                detail: "the handle's type does not match the table's primary key".into(),
-            });
-        }
+    fn encode_key<'a>(
+        &mut self,
+        row: &impl RowCells<'a>,
+        handle: HandleRef<'a>,
+        key: &mut Vec<u8>,
+    ) -> Result<bool> {
+        self.check_handle(handle)?;
         key.extend_from_slice(&self.prefix);
         let mut distinct = self.unique;
         for column in &self.columns {
@@ -245,13 +218,30 @@ impl IndexEncoder {
                 invert(&mut key[start..]);
             }
         }
+        self.end_key(distinct, handle, key);
+        Ok(distinct)
+    }
+
+    #[inline(always)]
+    fn check_handle(&self, handle: HandleRef<'_>) -> Result<()> {
+        if matches!(handle, HandleRef::Int(_)) == self.int_handle {
+            return Ok(());
+        }
+        Err(Error::Corrupt {
+            what: "handle",
+            detail: "the handle's type does not match the table's primary key".into(),
+        })
+    }
+
+    /// Appends the part of a key that follows its columns.
+    #[inline(always)]
+    fn end_key(&self, distinct: bool, handle: HandleRef<'_>, key: &mut Vec<u8>) {
         if !distinct {
             if self.partition_in == PartitionIdLocation::KeyAndValue {
                 self.push_partition(key);
             }
             append_handle(handle, key);
         }
-        Ok(distinct)
     }
 
     fn push_partition(&self, out: &mut Vec<u8>) {
@@ -290,10 +280,10 @@ impl IndexEncoder {
     }
 
     #[inline(always)]
-    fn encode_value(
+    fn encode_value<'a>(
         &mut self,
-        row: &RowView<'_>,
-        handle: HandleRef<'_>,
+        row: &impl RowCells<'a>,
+        handle: HandleRef<'a>,
         distinct: bool,
         value: &mut Vec<u8>,
     ) -> Result<()> {
@@ -348,7 +338,7 @@ impl IndexEncoder {
 
     /// Fills the row writer with the data from which a decoder restores the original indexed strings. Returns
     /// whether that data is needed, because the key alone is insufficient to recover the strings.
-    fn gather_restored(&mut self, row: &RowView<'_>, handle: HandleRef<'_>) -> Result<bool> {
+    fn gather_restored<'a>(&mut self, row: &impl RowCells<'a>, handle: HandleRef<'a>) -> Result<bool> {
         self.writer.clear();
         let mut lost = false;
         for restored in &self.restored {
@@ -472,149 +462,5 @@ pub(super) fn longer(handle: Option<usize>, index: Option<Option<usize>>) -> Opt
         (Some(handle), Some(Some(index))) => Some(handle.max(index)),
         (handle, None) => handle,
         _ => None,
-    }
-}
-
-impl Column {
-    pub(super) fn new(
-        id: ColumnId,
-        codec: ColumnCodec,
-        handle: &HandleLayout,
-        missing: &Datum,
-    ) -> Result<Column> {
-        let source = match handle {
-            HandleLayout::Int {
-                column: Some(handle_id),
-                ..
-            } if *handle_id == id => IndexColumnSource::IntHandle,
-            HandleLayout::Int { .. } => IndexColumnSource::Row,
-            HandleLayout::Common { columns } => columns
-                .iter()
-                .position(|c| c.id == id && c.prefix_len.is_none())
-                .map_or(IndexColumnSource::Row, IndexColumnSource::RowOrHandle),
-        };
-        let mut missing_part = Vec::new();
-        codec.encode_key(missing, None, &mut missing_part)?;
-        let missing_cell = match missing {
-            Datum::Null => None,
-            value => {
-                let mut cell = Vec::new();
-                codec.encode_cell(value, None, &mut cell)?;
-                Some(cell)
-            }
-        };
-        let has_other_collation = match (handle, source) {
-            (HandleLayout::Common { columns }, IndexColumnSource::RowOrHandle(at)) => {
-                !ColumnCodec::new(&columns[at].field_type)?
-                    .collation
-                    .has_keys_of(codec.collation)
-            }
-            _ => false,
-        };
-        Ok(Column {
-            id,
-            recodes_handle: codec.has_prefix() || has_other_collation,
-            codec,
-            descending: false,
-            source,
-            missing_part,
-            missing_cell,
-        })
-    }
-
-    /// Appends the row's value for this column in key encoding (flag and body). Returns the stored size of
-    /// the value in bytes.
-    #[inline(always)]
-    pub(super) fn append_part(
-        &self,
-        row: &RowView<'_>,
-        handle: HandleRef<'_>,
-        element: usize,
-        buffers: &mut Buffers,
-        key: &mut Vec<u8>,
-    ) -> Result<usize> {
-        let Buffers { scratch, cell: own } = buffers;
-        Ok(match self.find(row, handle, element)? {
-            ColumnLookup::Null => {
-                key.push(NULL_FLAG);
-                0
-            }
-            ColumnLookup::Cell(cell) => {
-                self.codec.cell_to_key(cell, scratch, key)?;
-                cell.len()
-            }
-            ColumnLookup::Part(part) => {
-                if self.recodes_handle {
-                    own.clear();
-                    self.codec.key_to_cell(part, own)?;
-                    self.codec.cell_to_key(own, scratch, key)?;
-                } else {
-                    key.extend_from_slice(part);
-                }
-                part.len()
-            }
-            ColumnLookup::Int(id) => {
-                let (flag, body) = match self.codec.shape {
-                    ValueEncoding::UInt => (UINT_FLAG, (id as u64).to_be_bytes()),
-                    _ => (INT_FLAG, i64_bytes(id)),
-                };
-                key.push(flag);
-                key.extend_from_slice(&body);
-                body.len()
-            }
-            ColumnLookup::Missing => {
-                key.extend_from_slice(&self.missing_part);
-                self.missing_cell.as_ref().map_or(0, Vec::len)
-            }
-        })
-    }
-
-    /// Returns the row's value for a string column, which is empty for NULL. `buffer` receives a value that
-    /// only the handle contains.
-    fn text<'a>(
-        &'a self,
-        row: &RowView<'a>,
-        handle: HandleRef<'a>,
-        buffer: &'a mut Vec<u8>,
-    ) -> Result<&'a [u8]> {
-        Ok(match self.find(row, handle, 0)? {
-            ColumnLookup::Cell(cell) => cell,
-            ColumnLookup::Missing => self.missing_cell.as_deref().unwrap_or_default(),
-            ColumnLookup::Part(part) => {
-                buffer.clear();
-                self.codec.key_to_cell(part, buffer)?;
-                &buffer[..]
-            }
-            ColumnLookup::Null | ColumnLookup::Int(_) => &[],
-        })
-    }
-
-    /// Looks up this column in a row and its handle. For an array column, `element` is the byte offset of the
-    /// element within the cell.
-    #[inline(always)]
-    fn find<'a>(&self, row: &RowView<'a>, handle: HandleRef<'a>, element: usize) -> Result<ColumnLookup<'a>> {
-        if let (IndexColumnSource::IntHandle, HandleRef::Int(id)) = (self.source, handle) {
-            return Ok(ColumnLookup::Int(id));
-        }
-        Ok(match row.find(self.id)? {
-            Cell::Value(cell) if self.codec.is_array => match array::element(cell, element) {
-                Some(cell) => ColumnLookup::Cell(cell),
-                None => {
-                    return Err(Error::Corrupt {
-                        what: "array",
-                        detail: "the requested element does not exist in the array of a multi-valued index"
-                            .into(),
-                    });
-                }
-            },
-            Cell::Value(cell) => ColumnLookup::Cell(cell),
-            Cell::Null => ColumnLookup::Null,
-            Cell::Missing => match (self.source, handle) {
-                (IndexColumnSource::RowOrHandle(at), HandleRef::Common(bytes)) => {
-                    ColumnLookup::Part(handle_column(bytes, at)?)
-                }
-                _ => ColumnLookup::Missing,
-            },
-        })
     }
 }

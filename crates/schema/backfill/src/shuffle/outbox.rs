@@ -86,38 +86,41 @@ impl<'a> Outbox<'a> {
         }
     }
 
-    /// Appends an index entry to the outgoing batch of its key range. `at` is the index's position among the
-    /// outbox's indexes. If that batch is full or not started yet, the entry is only counted and
-    /// `Some(range)` is returned. The caller must then pass the entry and the range to `send_and_push`.
-    #[inline]
-    pub(crate) fn push(&mut self, at: usize, key: &[u8], value: &[u8]) -> Option<usize> {
-        let (index_ranges, digest) = &mut self.indexes[at];
-        digest.add(key, value);
-        let range = self.layout.find(index_ranges, key);
-        let buffer = &mut self.ranges[range];
-        buffer.entries += 1;
-        if buffer.batch.entries() == 0
-            || !buffer
-                .batch
-                .has_capacity_for(key, value, self.shuffle_batch_bytes)
-        {
-            return Some(range);
+    /// Appends entries to the outgoing batches of their key ranges, and sends the batches that become full. `at`
+    /// is the position of the entries' index among the outbox's indexes.
+    pub(crate) async fn add<'e>(
+        &mut self,
+        at: usize,
+        mut entries: impl Iterator<Item = (&'e [u8], &'e [u8])>,
+    ) -> Result<(), TaskError> {
+        while let Some((range, key, value)) = self.fill(at, &mut entries) {
+            self.send(range).await?;
+            let batch = &mut self.ranges[range].batch;
+            *batch = ShuffleBatch::with_capacity(self.shuffle_batch_bytes + SHUFFLE_BATCH_SPARE_BYTES);
+            batch.push(key, value);
         }
-        buffer.batch.push(key, value);
-        None
+        Ok(())
     }
 
-    pub(crate) async fn send_and_push(
+    /// Appends entries until the batch for one of them is full or not started yet. That entry is only counted,
+    /// and is returned with its range.
+    fn fill<'e>(
         &mut self,
-        range: usize,
-        key: &[u8],
-        value: &[u8],
-    ) -> Result<(), TaskError> {
-        self.send(range).await?;
-        let batch = &mut self.ranges[range].batch;
-        *batch = ShuffleBatch::with_capacity(self.shuffle_batch_bytes + SHUFFLE_BATCH_SPARE_BYTES);
-        batch.push(key, value);
-        Ok(())
+        at: usize,
+        entries: impl Iterator<Item = (&'e [u8], &'e [u8])>,
+    ) -> Option<(usize, &'e [u8], &'e [u8])> {
+        let (index_ranges, digest) = &mut self.indexes[at];
+        for (key, value) in entries {
+            digest.add(key, value);
+            let range = self.layout.find(index_ranges, key);
+            let RangeSendBuffer { batch, entries, .. } = &mut self.ranges[range];
+            *entries += 1;
+            if batch.entries() == 0 || !batch.has_capacity_for(key, value, self.shuffle_batch_bytes) {
+                return Some((range, key, value));
+            }
+            batch.push(key, value);
+        }
+        None
     }
 
     /// Sends the remaining batches.

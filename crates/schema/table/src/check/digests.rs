@@ -15,7 +15,7 @@ use crate::digest::RangeDigest;
 use crate::encoding::IndexCodec;
 use crate::error::{Error, Result};
 use crate::generated_columns::RowExtender;
-use crate::index_rows::IndexRows;
+use crate::index_entries::IndexEntries;
 use crate::partition::Partitioner;
 use crate::ranges::{SizedKeyRange, split_range};
 
@@ -106,15 +106,14 @@ impl DigestWorkQueue {
     async fn run(&self) -> Result<(Digests, Digests)> {
         let mut expected = vec![EntryDigest::default(); self.ids.len()];
         let mut actual = expected.clone();
-        let (mut codecs, mut encoders) = (Vec::new(), Vec::new());
+        let mut codecs = Vec::new();
         for &id in &self.ids {
             let index = find_index(&self.table, id)?;
             let codec = IndexCodec::new(&self.table, index)?;
-            encoders.push(codec.encoder()?);
             codecs.push(Some(codec).filter(|_| index.is_global()));
         }
         let extender = RowExtender::for_indexes(&self.table, &self.ids)?;
-        let mut rows = IndexRows::new(&self.table, &self.ids, extender)?;
+        let mut entries = IndexEntries::new(&self.table, &self.ids, extender)?;
         let on_batch = |batch: &KvBatch| self.context.record_batch(batch);
         while let Some((side, range)) = self.next() {
             let table = decode_table_id(&range.start).unwrap_or(self.table.id);
@@ -137,11 +136,9 @@ impl DigestWorkQueue {
                     actual[at].merge(&part.digest_entries(is_live_entry, on_batch).await?);
                 }
                 None => {
-                    encoders.iter_mut().for_each(|encoder| encoder.set_table(table));
+                    entries.set_table(table);
                     // Read whole rows, so that this check is independent of the projection that builds use.
-                    let digests = part
-                        .digest_expected_entries(None, &mut rows, &mut encoders, on_batch)
-                        .await?;
+                    let digests = part.digest_expected_entries(None, &mut entries, on_batch).await?;
                     expected.iter_mut().zip(&digests).for_each(|(d, o)| d.merge(o));
                 }
             }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ilmenite_codec::{RowDecoder, StoredRows};
 use ilmenite_expr::vectorized::Batch;
+use ilmenite_store::KvBatch;
 use ilmenite_types::{Column, Datum};
 use jiff::tz::TimeZone;
 
@@ -61,6 +62,14 @@ impl ColumnChunk {
                 .map_or(Datum::Null, |column| column.datum(at));
         }
     }
+}
+
+/// Copies some rows of a batch to a buffer that their decoded strings can share.
+pub(crate) fn copy_rows(batch: &KvBatch, range: Range<usize>) -> StoredRows {
+    let mut copy = KvBatch::new();
+    copy.extend_from(batch, range);
+    let (data, entries) = copy.into_parts();
+    StoredRows::new(data, entries)
 }
 
 /// Divides `rows` into chunks of at most `max_rows`, and returns the first chunk that is not valid.

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use ilmenite_catalog::{ColumnInfo, IndexId, TableInfo};
-use ilmenite_codec::row::{Cell, RowWriter};
+use ilmenite_codec::row::{Cell, CellVector, RowWriter};
 use ilmenite_codec::{ColumnCodec, HandleRef, RowDecoder, RowView};
 use ilmenite_expr::{EvalContext, Expr};
 use ilmenite_types::{Datum, FieldType};
@@ -43,6 +43,8 @@ struct RowExtenderState {
     input_values: Vec<Datum>,
     row: Vec<Datum>,
     writer: RowWriter,
+    /// The added cells of the last chunk of rows.
+    cells: Vec<CellVector>,
     /// Whether a shadow column's stored value is used if the row has one. A transaction on the next definition
     /// may have stored a value that differs from the conversion of the old column.
     reuses_shadows: bool,
@@ -226,6 +228,7 @@ impl RowExtender {
             row: vec![Datum::Null; table.columns.len()],
             plan: Arc::new(plan),
             writer: RowWriter::default(),
+            cells: Vec::new(),
             reuses_shadows: true,
         };
         Ok(RowExtender {

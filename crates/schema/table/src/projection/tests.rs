@@ -14,7 +14,7 @@ use crate::digest::RangeDigest;
 use crate::encoding::{IndexCodec, TableCodec};
 use crate::generated_columns::RowExtender;
 use crate::generated_columns::tests::{index, table};
-use crate::index_rows::IndexRows;
+use crate::index_entries::IndexEntries;
 
 /// Returns a table with index 1 on a stored column and index 2 on a virtual one.
 fn indexed_table() -> TableInfo {
@@ -59,8 +59,8 @@ async fn digests(store: &StoreRef, id: i64, projection: Option<&Projection>) -> 
         options,
         limiter: None,
     };
-    let mut rows = IndexRows::new(&table, &[id], extender).unwrap();
-    let verified = verification.digest_expected_entries(projection, &mut rows, &mut encoders, |_| Ok(()));
+    let mut entries = IndexEntries::new(&table, &[id], extender).unwrap();
+    let verified = verification.digest_expected_entries(projection, &mut entries, |_| Ok(()));
     (built, verified.await.unwrap()[0])
 }
 

@@ -3,6 +3,7 @@
 use ilmenite_types::Result;
 
 use super::IndexEncoder;
+use crate::row::RowCells;
 use crate::terms::TermExtractor;
 use crate::{HandleRef, IndexLayout, RowView};
 
@@ -47,17 +48,16 @@ impl IndexEncoder {
         Ok(true)
     }
 
-    pub(super) fn extract_terms(&mut self, row: &[u8], handle: HandleRef<'_>) -> Result<()> {
-        let row = RowView::new(row)?;
+    pub(super) fn extract_terms<'a>(&mut self, row: &impl RowCells<'a>, handle: HandleRef<'a>) -> Result<()> {
         if let Some(terms) = &mut self.terms {
             let (leading, sources) = self.columns.split_at(terms.leading_columns);
             self.prefix[..].clone_into(&mut terms.key_prefix);
             for column in leading {
-                column.append_part(&row, handle, 0, &mut self.buffers, &mut terms.key_prefix)?;
+                column.append_part(row, handle, 0, &mut self.buffers, &mut terms.key_prefix)?;
             }
             for (at, column) in sources.iter().enumerate() {
                 terms.extractor.read(
-                    column.text(&row, handle, &mut self.buffers.cell)?,
+                    column.text(row, handle, &mut self.buffers.cell)?,
                     at,
                     sources.len(),
                 );

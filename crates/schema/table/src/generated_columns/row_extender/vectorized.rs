@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ilmenite_codec::StoredRows;
+use ilmenite_codec::row::CellVector;
 use ilmenite_expr::FastTextConverter;
 use ilmenite_types::column::Values;
 use ilmenite_types::{Column, Datum, TypeCode};
 
-use super::{RowExtender, RowExtenderState};
+use super::{ExtenderOutputColumn, RowExtender, RowExtenderState};
 use crate::error::Result;
 use crate::generated_columns::column_chunk::{ColumnChunk, MAX_CHUNK_ROWS, first_invalid_chunk};
 use crate::generated_columns::{CompiledGeneratedColumn, IndexSet};
@@ -27,18 +28,43 @@ impl RowExtender {
         (MAX_COMPUTED_BYTES / row_bytes).clamp(1, MAX_CHUNK_ROWS)
     }
 
-    /// Returns whether the column at `position` is added to rows, instead of being read from them.
-    pub(crate) fn adds(&self, position: usize) -> bool {
-        let mut added = self.state.iter().flat_map(|state| &state.plan.added);
-        added.any(|column| column.position == position)
+    /// Computes the cells that the rows in `range` lack, which `cells` then returns. The result has the partial
+    /// indexes that exclude each row.
+    pub(crate) fn compute_cells(&mut self, rows: &StoredRows, range: Range<usize>) -> Result<Vec<IndexSet>> {
+        let (chunk, excluded) = self.compute(rows, range)?;
+        let Some(RowExtenderState { plan, cells, .. }) = self.state.as_deref_mut() else {
+            return Ok(excluded);
+        };
+        if cells.is_empty() {
+            cells.extend(plan.added.iter().map(|column| CellVector::new(column.id.into())));
+        }
+        for (ExtenderOutputColumn { position, codec, .. }, cells) in plan.added.iter().zip(cells) {
+            cells.clear();
+            for row in 0..chunk.all.len() {
+                let Some(column) = chunk.column(*position).filter(|column| !column.is_null(row)) else {
+                    cells.push_null();
+                    continue;
+                };
+                cells.push(|data| match &column.values {
+                    Values::Text(texts) => {
+                        data.extend_from_slice(texts.get(row));
+                        Ok(())
+                    }
+                    Values::Datums(values) => codec.encode_cell(&values[row], None, data),
+                    _ => codec.encode_cell(&column.datum(row), None, data),
+                })?;
+            }
+        }
+        Ok(excluded)
+    }
+
+    /// Returns the result of the last `compute_cells`: a vector for each added column, in id order.
+    pub(crate) fn cells(&self) -> &[CellVector] {
+        self.state.as_ref().map_or(&[], |state| &state.cells)
     }
 
     /// Computes the columns of the rows in `range`. Also returns the partial indexes that exclude each row.
-    pub(crate) fn compute(
-        &self,
-        rows: &StoredRows,
-        range: Range<usize>,
-    ) -> Result<(ColumnChunk, Vec<IndexSet>)> {
+    fn compute(&self, rows: &StoredRows, range: Range<usize>) -> Result<(ColumnChunk, Vec<IndexSet>)> {
         let mut excluded = vec![IndexSet::default(); range.len()];
         let Some(state) = &self.state else {
             return Ok((ColumnChunk::default(), excluded));

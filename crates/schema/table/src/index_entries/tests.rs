@@ -7,7 +7,7 @@ use ilmenite_expr::{EvalContext, convert_for_column};
 use ilmenite_store::KvBatch;
 use ilmenite_types::{Collation, Datum, FieldFlags, FieldType, TypeCode};
 
-use super::IndexRows;
+use super::IndexEntries;
 use crate::encoding::IndexCodec;
 use crate::generated_columns::RowExtender;
 use crate::generated_columns::tests::{index, stored, table};
@@ -81,13 +81,18 @@ fn types() -> Vec<FieldType> {
     ]
 }
 
-/// Returns a table in which index 1 has the virtual column, and index 2 is partial and has a stored column too.
+/// Returns a table in which index 1 is unique and has the virtual column and its input, and index 2 is partial.
 fn indexed_table(input: &FieldType, expression: &str, output: &FieldType) -> TableInfo {
     let mut table = table(&["id", "a", "b", &format!("v = {expression}"), "w = v"]);
     table.columns[1].field_type = input.clone();
     table.columns[3].field_type = output.clone();
     table.columns[4].field_type = output.clone();
     table.indexes = vec![index(&table, 1, &[3]), index(&table, 2, &[2, 4, 0])];
+    if input.tp != TypeCode::Json {
+        table.indexes[0] = index(&table, 1, &[3, 1]);
+        table.indexes[0].columns[1].descending = expression.len().is_multiple_of(2);
+    }
+    table.indexes[0].unique = true;
     table.indexes[1].condition = "b > 1".into();
     table
 }
@@ -138,14 +143,18 @@ fn compare(input: &FieldType, expression: &str, output: &FieldType) -> usize {
     };
     let encoder = |index| IndexCodec::new(&table, index).unwrap().encoder().unwrap();
     let mut encoders = Vec::from_iter(table.indexes.iter().map(encoder));
-    let mut prepared = IndexRows::new(&table, &[1, 2], extender.clone()).unwrap();
+    let mut prepared = IndexEntries::new(&table, &[1, 2], extender.clone()).unwrap();
     let mut strict = RowExtender::for_validation(&table, |column| column.is_virtual()).unwrap();
     let (mut computable, mut expected) = (Vec::new(), Vec::new());
     for pair @ (key, row) in &rows(&table) {
         let (handle, alone) = (decode_record_handle(key).unwrap(), batch([pair]));
         let case = format!("{expression} of {input:?} as {output:?}, row {handle:?}");
         let extended = extender.extended(row, handle);
-        assert_eq!(prepared.get(&alone, 0).is_ok(), extended.is_ok(), "{case}");
+        assert_eq!(
+            prepared.for_batch(&alone).next_entries().is_ok(),
+            extended.is_ok(),
+            "{case}"
+        );
         let (data, offsets) = alone.into_parts();
         let is_valid = strict
             .next_suspect_rows(&StoredRows::new(data, offsets), 0)
@@ -161,11 +170,14 @@ fn compare(input: &FieldType, expression: &str, output: &FieldType) -> usize {
     }
     for size in [1, 3, 100] {
         for (rows, expected) in computable.chunks(size).zip(expected.chunks(size)) {
-            let batch = batch(rows);
-            for (at, (case, expected)) in expected.iter().enumerate() {
-                let row = prepared.get(&batch, at).unwrap();
-                let found = entries(&mut encoders, batch.key(at), row.row, |at| row.is_in_index(at));
-                assert_eq!(found, *expected, "{case}");
+            let (batch, mut found) = (batch(rows), [Vec::new(), Vec::new()]);
+            let mut cursor = prepared.for_batch(&batch);
+            while let Some((at, entries)) = cursor.next_entries().unwrap() {
+                found[at].extend(entries.iter().map(|(key, value)| (key.to_vec(), value.to_vec())));
+            }
+            for (at, found) in found.iter().enumerate() {
+                let entries = expected.iter().filter_map(|(_, entries)| entries[at].clone());
+                assert_eq!(*found, Vec::from_iter(entries), "{}", expected[0].0);
             }
         }
     }
