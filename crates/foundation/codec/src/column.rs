@@ -420,9 +420,11 @@ fn shown_time(packed: u64, kind: TimeKind, fsp: u8, zone: Option<&TimeZone>) -> 
     }
 }
 
-fn put_flagged(flag: u8, body: [u8; 8], out: &mut Vec<u8>) {
-    out.push(flag);
-    out.extend_from_slice(&body);
+#[inline(always)]
+pub(crate) fn put_flagged(flag: u8, body: [u8; 8], out: &mut Vec<u8>) {
+    let mut value = [flag; 9];
+    value[1..].copy_from_slice(&body);
+    out.extend_from_slice(&value);
 }
 
 /// Appends an integer in little-endian order, using the shortest of 1, 2, 4 or 8 bytes that fits.

@@ -11,8 +11,9 @@ use ilmenite_types::uvarint::read_uvarint;
 use ilmenite_types::{Error, Result};
 
 use crate::HandleRef;
+use crate::column::put_flagged;
 use crate::key::{self, INDEX_PREFIX_LEN, index_prefix, prefix_next};
-use crate::memcomparable::{BYTES_FLAG, INT_FLAG, decode_bytes, skip_one};
+use crate::memcomparable::{BYTES_FLAG, INT_FLAG, decode_bytes, i64_bytes, skip_one};
 use crate::terms::{append_term, decode_handle};
 
 /// The tokenizer of a FULLTEXT index, as the index encoder uses it.
@@ -25,10 +26,10 @@ pub trait WordSplitter: std::fmt::Debug + Send + Sync {
 /// Appends a row's handle to the common prefix of a word's entries, which gives the key of the row's entry.
 #[inline]
 pub fn append_handle(handle: HandleRef<'_>, key: &mut Vec<u8>) {
-    if let HandleRef::Int(_) = handle {
-        key.push(INT_FLAG);
+    match handle {
+        HandleRef::Int(id) => put_flagged(INT_FLAG, i64_bytes(id), key),
+        HandleRef::Common(_) => handle.encode(key),
     }
-    handle.encode(key);
 }
 
 fn word_prefix(table_id: i64, index_id: i64, word_key: &[u8]) -> Vec<u8> {

@@ -27,8 +27,8 @@ pub struct IndexEntries {
     encoders: Vec<IndexEncoder>,
     /// The partial indexes that exclude each row of the current chunk.
     excluded: Vec<IndexSet>,
-    /// Whether the current index includes each row of the chunk.
-    includes: Vec<bool>,
+    /// The positions in the chunk of the rows that the current index includes.
+    included: Vec<usize>,
     entries: EncodedEntries,
 }
 
@@ -54,7 +54,7 @@ impl IndexEntries {
             extender,
             encoders: ids.iter().map(encoder).collect::<Result<_>>()?,
             excluded: Vec::new(),
-            includes: Vec::new(),
+            included: Vec::new(),
             entries: EncodedEntries::default(),
         })
     }
@@ -80,7 +80,6 @@ impl IndexEntries {
     }
 
     fn compute(&mut self, batch: &KvBatch, chunk: Range<usize>) -> Result<()> {
-        self.includes.resize(chunk.len(), true);
         if !self.extender.is_empty() {
             let rows = copy_rows(batch, chunk);
             self.excluded = self.extender.compute_cells(&rows, 0..rows.len())?;
@@ -104,8 +103,14 @@ impl BatchEntries<'_> {
                 self.index = 0;
                 continue;
             };
-            for (includes, excluded) in generator.includes.iter_mut().zip(&generator.excluded) {
-                *includes = !excluded.contains(self.index);
+            if self.position == ChunkPosition::default() {
+                generator.included.clear();
+                generator.included.extend(0..self.chunk.len());
+                if !generator.excluded.is_empty() {
+                    generator
+                        .included
+                        .retain(|at| !generator.excluded[*at].contains(self.index));
+                }
             }
             let chunk = RowChunk {
                 data,
@@ -114,7 +119,7 @@ impl BatchEntries<'_> {
             };
             if encoder.encode_chunk(
                 &chunk,
-                &generator.includes,
+                &generator.included,
                 &mut self.position,
                 &mut generator.entries,
             )? {

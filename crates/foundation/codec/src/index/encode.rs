@@ -20,7 +20,6 @@ use column::ColumnLookup;
 pub(super) use column::{Buffers, Column};
 use ilmenite_types::{Datum, Error, Result};
 use terms::Terms;
-use vectorized::KeyParts;
 pub use vectorized::{ChunkPosition, EncodedEntries};
 
 /// A column that is written to an entry's restored data, from which the decoder recovers original strings.
@@ -54,8 +53,6 @@ pub struct IndexEncoder {
     /// The byte offset, within the encoded array, of the element whose index entry is being encoded.
     element: usize,
     terms: Option<Box<Terms>>,
-    /// The encoded values of each column for the current chunk of rows.
-    parts: Vec<KeyParts>,
 }
 
 /// A cursor over the entries that one row has in an index.
@@ -110,7 +107,6 @@ impl IndexEncoder {
             buffers: Buffers::default(),
             writer: RowWriter::new(),
             terms: None,
-            parts: Vec::new(),
         })
     }
 

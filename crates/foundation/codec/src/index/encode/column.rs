@@ -2,7 +2,7 @@
 
 use ilmenite_types::{Datum, Error, Result};
 
-use crate::column::ValueEncoding;
+use crate::column::{ValueEncoding, put_flagged};
 use crate::memcomparable::{INT_FLAG, NULL_FLAG, UINT_FLAG, i64_bytes};
 use crate::row::{Cell, HandleLayout, RowCells, handle_column};
 use crate::{ColumnCodec, ColumnId, HandleRef, array};
@@ -142,8 +142,7 @@ impl Column {
                     ValueEncoding::UInt => (UINT_FLAG, (id as u64).to_be_bytes()),
                     _ => (INT_FLAG, i64_bytes(id)),
                 };
-                key.push(flag);
-                key.extend_from_slice(&body);
+                put_flagged(flag, body, key);
                 body.len()
             }
             ColumnLookup::Missing => {
