@@ -120,7 +120,22 @@ fn bytes_len(encoded: &[u8]) -> Result<usize> {
 }
 
 /// Returns the length of the first encoded value, including its flag byte.
+#[inline]
 pub fn skip_one(encoded: &[u8]) -> Result<usize> {
+    // Integers and short compact strings make up most of a coprocessor's reply.
+    let len = match encoded {
+        [INT_FLAG | UINT_FLAG, ..] => 9,
+        [COMPACT_BYTES_FLAG, zigzag @ ..0x80, ..] if zigzag.is_multiple_of(2) => 2 + usize::from(zigzag / 2),
+        _ => usize::MAX,
+    };
+    if len <= encoded.len() {
+        Ok(len)
+    } else {
+        skip_any(encoded)
+    }
+}
+
+fn skip_any(encoded: &[u8]) -> Result<usize> {
     let Some((flag, body)) = encoded.split_first() else {
         return Err(corrupt("a value is missing"));
     };
@@ -149,11 +164,13 @@ pub fn skip_one(encoded: &[u8]) -> Result<usize> {
 }
 
 /// Splits the input into the first encoded value, including its flag byte, and the remainder.
+#[inline]
 pub fn cut_one(encoded: &[u8]) -> Result<(&[u8], &[u8])> {
     Ok(encoded.split_at(skip_one(encoded)?))
 }
 
 /// Reads a zigzag LEB128 integer and returns it with its encoded length.
+#[inline]
 pub fn read_varint(bytes: &[u8]) -> Result<(i64, usize)> {
     let (raw, used) = read_uvarint(bytes)?;
     Ok(((raw >> 1) as i64 ^ -((raw & 1) as i64), used))

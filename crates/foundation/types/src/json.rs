@@ -197,6 +197,7 @@ impl<'a> JsonRef<'a> {
     }
 
     /// Returns the UTF-8 bytes of a string, or `None` for any other value.
+    #[inline]
     pub fn string_bytes(&self) -> Option<&'a [u8]> {
         prefixed(self.data).filter(|_| self.kind == STRING)
     }
@@ -276,6 +277,7 @@ impl<'a> JsonRef<'a> {
     }
 
     /// Looks up an object's member by key.
+    #[inline]
     pub fn member(&self, key: &str) -> Option<JsonRef<'a>> {
         if self.kind != OBJECT {
             return None;
@@ -283,7 +285,7 @@ impl<'a> JsonRef<'a> {
         let (mut low, mut high) = (0, self.count());
         while low < high {
             let middle = (low + high) / 2;
-            match self.key_bytes(middle).cmp(key.as_bytes()) {
+            match self.key_bytes(middle).iter().cmp(key.as_bytes()) {
                 std::cmp::Ordering::Less => low = middle + 1,
                 std::cmp::Ordering::Greater => high = middle,
                 std::cmp::Ordering::Equal => return Some(self.value(middle)),
@@ -309,6 +311,7 @@ impl<'a> JsonRef<'a> {
     }
 
     /// Returns the `i`th value in stored order.
+    #[inline(always)]
     fn value(&self, i: usize) -> JsonRef<'a> {
         let entries = match self.kind {
             OBJECT => HEADER_LEN + self.count() * KEY_ENTRY_LEN,
@@ -350,6 +353,7 @@ pub fn encoded_len(bytes: &[u8]) -> Result<usize> {
 }
 
 /// Returns the length of the payload at the start of `data`. Fails if `data` is too short to contain it.
+#[inline(always)]
 fn payload_len(kind: u8, data: &[u8]) -> Result<usize> {
     let len = match kind {
         OBJECT | ARRAY => u32_at(data, 4)
@@ -374,6 +378,7 @@ fn payload_len(kind: u8, data: &[u8]) -> Result<usize> {
 }
 
 /// Validates a value recursively and returns the length of its payload.
+#[inline(always)]
 fn check(kind: u8, data: &[u8], depth: usize, budget: &mut usize) -> Result<usize> {
     if depth > MAX_DEPTH {
         return Err(corrupt("nested too deeply"));
@@ -394,47 +399,50 @@ fn check(kind: u8, data: &[u8], depth: usize, budget: &mut usize) -> Result<usiz
             let nanos = u64_at(data, 0).unwrap_or(u64::MAX) as i64;
             crate::Duration::from_nanos(nanos, 6).map(|_| len)
         }
-        OBJECT | ARRAY => {
-            let count = u32_at(data, 0).unwrap_or(0);
-            let per_member = VALUE_ENTRY_LEN + if kind == OBJECT { KEY_ENTRY_LEN } else { 0 };
-            let entries_end = count
-                .checked_mul(per_member)
-                .and_then(|n| n.checked_add(HEADER_LEN))
-                .filter(|end| *end <= len)
-                .ok_or_else(|| corrupt("the member count exceeds the size of the object or array"))?;
-            if kind == OBJECT {
-                let mut last: Option<&[u8]> = None;
-                for i in 0..count {
-                    let at = HEADER_LEN + i * KEY_ENTRY_LEN;
-                    let offset = u32_at(data, at).unwrap_or(0);
-                    let key_len = usize::from(u16::from_le_bytes([data[at + 4], data[at + 5]]));
-                    let key = data.get(offset..offset + key_len);
-                    let Some(key) = key.filter(|key| offset >= entries_end && is_utf8(key)) else {
-                        return Err(corrupt("an object key is out of bounds or is not valid UTF-8"));
-                    };
-                    if last.is_some_and(|last| last >= key) {
-                        return Err(corrupt("the object's keys are not sorted"));
-                    }
-                    last = Some(key);
-                }
-            }
-            for i in 0..count {
-                let at = entries_end - (count - i) * VALUE_ENTRY_LEN;
-                let (kind, word) = (data[at], u32_at(data, at + 1).unwrap_or(0));
-                if kind == LITERAL {
-                    check(kind, &data[at + 1..at + 2], depth + 1, budget)?;
-                } else {
-                    let inner = data
-                        .get(word..)
-                        .filter(|_| word >= entries_end)
-                        .ok_or_else(|| corrupt("a value's offset is out of bounds"))?;
-                    check(kind, inner, depth + 1, budget)?;
-                }
-            }
-            Ok(len)
-        }
+        OBJECT | ARRAY => check_members(kind, data, depth, budget).map(|()| len),
         _ => Ok(len),
     }
+}
+
+/// Validates the keys and values of an object or array, whose whole payload is `data`.
+fn check_members(kind: u8, data: &[u8], depth: usize, budget: &mut usize) -> Result<()> {
+    let count = u32_at(data, 0).unwrap_or(0);
+    let per_member = VALUE_ENTRY_LEN + if kind == OBJECT { KEY_ENTRY_LEN } else { 0 };
+    let entries_end = count
+        .checked_mul(per_member)
+        .and_then(|n| n.checked_add(HEADER_LEN))
+        .filter(|end| *end <= data.len())
+        .ok_or_else(|| corrupt("the member count exceeds the size of the object or array"))?;
+    if kind == OBJECT {
+        let mut last: Option<&[u8]> = None;
+        for i in 0..count {
+            let at = HEADER_LEN + i * KEY_ENTRY_LEN;
+            let offset = u32_at(data, at).unwrap_or(0);
+            let key_len = usize::from(u16::from_le_bytes([data[at + 4], data[at + 5]]));
+            let key = data.get(offset..offset + key_len);
+            let Some(key) = key.filter(|key| offset >= entries_end && is_utf8(key)) else {
+                return Err(corrupt("an object key is out of bounds or is not valid UTF-8"));
+            };
+            if last.is_some_and(|last| last.iter().ge(key)) {
+                return Err(corrupt("the object's keys are not sorted"));
+            }
+            last = Some(key);
+        }
+    }
+    for i in 0..count {
+        let at = entries_end - (count - i) * VALUE_ENTRY_LEN;
+        let (kind, word) = (data[at], u32_at(data, at + 1).unwrap_or(0));
+        if kind == LITERAL {
+            check(kind, &data[at + 1..at + 2], depth + 1, budget)?;
+        } else {
+            let inner = data
+                .get(word..)
+                .filter(|_| word >= entries_end)
+                .ok_or_else(|| corrupt("a value's offset is out of bounds"))?;
+            check(kind, inner, depth + 1, budget)?;
+        }
+    }
+    Ok(())
 }
 
 #[inline]
@@ -443,6 +451,7 @@ fn is_utf8(text: &[u8]) -> bool {
     text.is_ascii() || std::str::from_utf8(text).is_ok()
 }
 
+#[inline(always)]
 fn string_len(data: &[u8]) -> Result<usize> {
     let (len, used) = read_uvarint(data)?;
     usize::try_from(len)
@@ -452,6 +461,7 @@ fn string_len(data: &[u8]) -> Result<usize> {
 }
 
 /// Returns the bytes of a length-prefixed string.
+#[inline(always)]
 fn prefixed(data: &[u8]) -> Option<&[u8]> {
     let (len, used) = read_uvarint(data).ok()?;
     data.get(used..)?.get(..usize::try_from(len).ok()?)
@@ -473,6 +483,7 @@ fn u64_at(data: &[u8], at: usize) -> Option<u64> {
     Some(u64::from_le_bytes(*bytes))
 }
 
+#[cold]
 fn corrupt(detail: &str) -> Error {
     Error::Corrupt {
         what: "json",

@@ -3,7 +3,15 @@
 use crate::{Error, Result};
 
 /// Reads an unsigned LEB128 integer and returns it with its encoded length.
+#[inline]
 pub fn read_uvarint(bytes: &[u8]) -> Result<(u64, usize)> {
+    match bytes.first() {
+        Some(byte @ ..0x80) => Ok((u64::from(*byte), 1)),
+        _ => read_long_uvarint(bytes),
+    }
+}
+
+fn read_long_uvarint(bytes: &[u8]) -> Result<(u64, usize)> {
     let mut value = 0u64;
     for (i, byte) in bytes.iter().take(10).enumerate() {
         let bits = u64::from(byte & 0x7f);
@@ -19,6 +27,7 @@ pub fn read_uvarint(bytes: &[u8]) -> Result<(u64, usize)> {
 }
 
 /// Appends an unsigned LEB128 integer.
+#[inline]
 pub fn write_uvarint(mut value: u64, out: &mut Vec<u8>) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);

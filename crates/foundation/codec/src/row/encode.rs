@@ -21,6 +21,7 @@ impl RowWriter {
         RowWriter::default()
     }
 
+    #[inline]
     pub fn clear(&mut self) {
         self.value_ids.clear();
         self.null_ids.clear();
@@ -51,20 +52,14 @@ impl RowWriter {
             || self.data.len() > usize::from(u16::MAX);
         let columns = self.value_ids.len() + self.null_ids.len();
         out.reserve(6 + columns * 4 + self.ends.len() * 4 + self.data.len());
-        out.extend_from_slice(&[VERSION, if large { FLAG_LARGE } else { 0 }]);
-        out.extend_from_slice(&(self.value_ids.len() as u16).to_le_bytes());
-        out.extend_from_slice(&(self.null_ids.len() as u16).to_le_bytes());
+        let [values, nulls] = [&self.value_ids, &self.null_ids].map(|ids| (ids.len() as u16).to_le_bytes());
+        out.extend_from_slice([[VERSION, if large { FLAG_LARGE } else { 0 }], values, nulls].as_flattened());
         let ids = self.value_ids.iter().chain(&self.null_ids);
         if large {
-            ids.for_each(|id| out.extend_from_slice(&id.to_le_bytes()));
-            self.ends
-                .iter()
-                .for_each(|end| out.extend_from_slice(&end.to_le_bytes()));
+            out.extend(ids.chain(&self.ends).flat_map(|number| number.to_le_bytes()));
         } else {
-            ids.for_each(|id| out.push(*id as u8));
-            self.ends
-                .iter()
-                .for_each(|end| out.extend_from_slice(&(*end as u16).to_le_bytes()));
+            out.extend(ids.map(|id| *id as u8));
+            out.extend(self.ends.iter().flat_map(|end| (*end as u16).to_le_bytes()));
         }
         out.extend_from_slice(&self.data);
         self.clear();

@@ -14,6 +14,8 @@ use crate::uvarint::read_uvarint;
 /// a time.
 const PAGE: usize = 256;
 const UNLISTED: u32 = u32::MAX;
+/// The number of ASCII characters whose weights fill one 128-bit vector.
+const ASCII_BLOCK: usize = 8;
 
 /// A lookup table from characters to their lists of weights.
 pub(super) struct WeightTable {
@@ -149,6 +151,27 @@ impl WeightTable {
             self.cells.resize(self.cells.len() + PAGE, UNLISTED);
         }
         &mut self.cells[*page as usize + c % PAGE]
+    }
+
+    /// Appends the weights of the leading ASCII characters that have one weight each, and returns the remaining
+    /// text. Most text consists of such characters.
+    #[inline]
+    fn append_ascii<'t>(&self, mut text: &'t [u8], out: &mut Vec<u8>) -> &'t [u8] {
+        while let Some((block, rest)) = text.split_first_chunk::<ASCII_BLOCK>()
+            && block.is_ascii()
+            && let weights = block.map(|byte| self.ascii[usize::from(byte & 0x7f)])
+            && weights.iter().fold(true, |all, weight| all & (*weight != 0))
+        {
+            out.extend_from_slice(weights.map(u16::to_be_bytes).as_flattened());
+            text = rest;
+        }
+        while let [byte, rest @ ..] = text
+            && let Some(weight @ 1..) = self.ascii.get(usize::from(*byte))
+        {
+            out.extend_from_slice(&weight.to_be_bytes());
+            text = rest;
+        }
+        text
     }
 
     #[inline]
@@ -445,17 +468,16 @@ pub(super) fn sort_key(levels: Levels, text: &[u8], out: &mut Vec<u8>) {
             out.extend([0, 0]);
         }
         out.reserve(2 * text.len());
-        // Most text consists of ASCII characters with one weight each, which need no iterator state.
-        let (ascii, mut rest) = (&level.table.ascii, text);
-        while let [byte, after @ ..] = rest
-            && let Some(weight @ 1..) = ascii.get(usize::from(*byte))
-        {
-            out.extend_from_slice(&weight.to_be_bytes());
-            rest = after;
-        }
-        if !rest.is_empty() {
-            for weight in level.weights(rest) {
-                out.extend(weight.to_be_bytes());
+        let (table, mut chars) = (&*level.table, Chars { rest: text });
+        loop {
+            chars.rest = table.append_ascii(chars.rest, out);
+            let Some(c) = chars.next() else { break };
+            match table.find(c) {
+                Some(listed) => listed.iter().for_each(|weight| out.extend(weight.to_be_bytes())),
+                None => {
+                    let ImplicitWeights { weights, len } = (level.unlisted)(table, c);
+                    (0..len).for_each(|nth| out.extend(((weights >> (16 * nth)) as u16).to_be_bytes()));
+                }
             }
         }
     }
