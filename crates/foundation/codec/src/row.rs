@@ -9,6 +9,7 @@
 mod chunk;
 mod decode;
 mod encode;
+mod patch;
 mod vectorized;
 mod view;
 
@@ -18,6 +19,7 @@ pub use decode::RowDecoder;
 pub(crate) use decode::handle_column;
 pub(crate) use encode::column_id;
 pub use encode::{RowEncoder, RowWriter};
+pub use patch::RowPatch;
 pub use vectorized::StoredRows;
 pub use view::{Cell, RowView};
 

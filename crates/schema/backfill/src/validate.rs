@@ -182,6 +182,11 @@ impl StoredRowBatch {
         self.data.slice(start as usize..end as usize)
     }
 
+    fn value(&self, at: usize) -> &[u8] {
+        let (_, start, end) = self.entries[at];
+        &self.data[start as usize..end as usize]
+    }
+
     /// Returns the same rows in the form from which whole columns are decoded.
     fn to_stored_rows(&self) -> StoredRows {
         StoredRows::new(self.data.clone(), self.entries.clone())

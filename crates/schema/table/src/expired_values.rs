@@ -7,7 +7,7 @@
 
 use ilmenite_catalog::{ColumnId, TableInfo};
 use ilmenite_codec::RowView;
-use ilmenite_codec::row::{Cell, RowWriter};
+use ilmenite_codec::row::{Cell, RowPatch, RowWriter};
 use ilmenite_store::KvBatch;
 
 use crate::encoding::cell_id;
@@ -23,6 +23,9 @@ pub struct ExpiredValueFilter {
     max_id: ColumnId,
     /// The first and the current id of each converted column.
     converted: Vec<(ColumnId, ColumnId)>,
+    /// The header and column ids of the last row, and the sorted ids of its expired cells. Most rows have the same.
+    layout: Vec<u8>,
+    expired: Vec<u32>,
     writer: RowWriter,
     filtered: Vec<u8>,
 }
@@ -39,6 +42,8 @@ impl ExpiredValueFilter {
             converted: stored
                 .filter_map(|column| Some((column.first_id?, column.id)))
                 .collect(),
+            layout: Vec::new(),
+            expired: Vec::new(),
             writer: RowWriter::new(),
             filtered: Vec::new(),
         })
@@ -64,11 +69,25 @@ impl ExpiredValueFilter {
         id <= self.max_id && self.used.binary_search(&id).is_err() && !self.converted.iter().any(is_only_copy)
     }
 
-    pub fn has_expired_values(&self, row: &[u8]) -> bool {
-        RowView::new(row).is_ok_and(|cells| {
-            let mut ids = cells.cells().flatten().map(|(id, _)| id);
-            ids.any(|id| self.is_expired(&cells, id))
-        })
+    pub fn has_expired_values(&mut self, row: &[u8]) -> bool {
+        if self.layout.is_empty() || !row.starts_with(&self.layout) {
+            let Ok(cells) = RowView::new(row) else {
+                return false;
+            };
+            let mut expired = std::mem::take(&mut self.expired);
+            expired.clear();
+            for cell in cells.cells() {
+                let Ok((id, _)) = cell else {
+                    self.layout.clear();
+                    return false;
+                };
+                expired.extend(cell_id(id).ok().filter(|_| self.is_expired(&cells, id)));
+            }
+            expired.sort_unstable();
+            self.expired = expired;
+            row[..cells.layout_len()].clone_into(&mut self.layout);
+        }
+        !self.expired.is_empty()
     }
 
     /// Returns the row without its expired values.
@@ -100,17 +119,12 @@ impl ExpiredValueFilter {
     }
 
     fn write_filtered(&mut self, row: &[u8]) -> Result<()> {
-        let cells = RowView::new(row)?;
-        self.writer.clear();
-        for cell in cells.cells() {
-            let (id, cell) = cell?;
-            if !self.is_expired(&cells, id) {
-                write_cell(&mut self.writer, id, cell)?;
-            }
+        let mut patch = RowPatch::new(row, &mut self.writer)?;
+        for id in &self.expired {
+            patch.remove(*id)?;
         }
         self.filtered.clear();
-        self.writer.finish(&mut self.filtered);
-        Ok(())
+        Ok(patch.finish(&mut self.filtered)?)
     }
 }
 
@@ -147,9 +161,12 @@ fn only_expired_cells_are_removed() {
         used: vec![1, 2, 7],
         max_id: 7,
         converted: vec![(5, 7)],
+        layout: Vec::new(),
+        expired: Vec::new(),
         writer: RowWriter::new(),
         filtered: Vec::new(),
     };
+    assert_eq!(filter.filter(&row(&[1, 2, 3, 4, 5, 7, 9])), row(&[1, 2, 7, 9]));
     assert_eq!(filter.filter(&row(&[1, 2, 3, 4, 5, 7, 9])), row(&[1, 2, 7, 9]));
     assert_eq!(filter.filter(&row(&[1, 3, 5])), row(&[1, 5]));
     assert_eq!(filter.filter(b"damaged"), b"damaged");

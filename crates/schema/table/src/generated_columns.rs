@@ -27,7 +27,7 @@ use crate::error::{Error, Result};
 pub(crate) use array_cells::{array_of, array_text, cell_type};
 pub use back_conversion::BackConversion;
 pub use check_constraints::CheckConstraintValidator;
-pub(crate) use column_chunk::copy_rows;
+pub(crate) use column_chunk::{chunks, copy_rows};
 pub(crate) use index_set::IndexSet;
 pub use multi_valued::ArrayElementConverter;
 use new_members::NewMemberGuard;

@@ -10,10 +10,10 @@ use ilmenite_types::{Datum, Error, Result};
 /// are reused between rows.
 #[derive(Debug, Clone, Default)]
 pub struct RowWriter {
-    value_ids: Vec<u32>,
+    pub(super) value_ids: Vec<u32>,
     null_ids: Vec<u32>,
-    ends: Vec<u32>,
-    data: Vec<u8>,
+    pub(super) ends: Vec<u32>,
+    pub(super) data: Vec<u8>,
 }
 
 impl RowWriter {

@@ -109,6 +109,7 @@ impl StoredRows {
     }
 
     /// Returns the encoded row at position `row`.
+    #[inline]
     pub fn value(&self, row: u32) -> &[u8] {
         let (_, mid, end) = self.entries[row as usize];
         &self.data[mid as usize..end as usize]
@@ -196,7 +197,17 @@ impl RowDecoder {
                 Cell::Null => values.push_null(),
                 Cell::Missing => {
                     let handle = key::decode_record_handle(rows.key(*row))?;
-                    values.push(column.beside_row(handle, Some(zone))?);
+                    let value = column.beside_row(handle, Some(zone))?;
+                    // A column that was added later is usually missing from the next rows too.
+                    let layout = &rows.value(*row)[..view.layout_len()];
+                    while column.source == RowColumnSource::Row
+                        && let Some((next, behind)) = left.split_first()
+                        && rows.value(*next).starts_with(layout)
+                    {
+                        values.push(value.clone());
+                        left = behind;
+                    }
+                    values.push(value);
                 }
             }
         }

@@ -20,12 +20,12 @@ pub enum Cell<'a> {
 #[derive(Debug, Clone, Copy)]
 pub struct RowView<'a> {
     large: bool,
-    values: usize,
+    pub(super) values: usize,
     nulls: usize,
     /// The ids of the non-NULL columns, followed by the ids of the NULL columns.
     ids: &'a [u8],
     ends: &'a [u8],
-    data: &'a [u8],
+    pub(super) data: &'a [u8],
 }
 
 impl<'a> RowView<'a> {
@@ -63,6 +63,12 @@ impl<'a> RowView<'a> {
         self.values + self.nulls
     }
 
+    /// Returns the length of the row's header and column ids. Rows that share this prefix store the same columns,
+    /// and have NULL in the same ones.
+    pub fn layout_len(&self) -> usize {
+        HEADER_LEN + self.ids.len()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -70,7 +76,7 @@ impl<'a> RowView<'a> {
     /// Returns the column id at position `at`. Non-NULL columns come first, then NULL columns, each in
     /// ascending order.
     #[inline]
-    fn id(&self, at: usize) -> u32 {
+    pub(super) fn id(&self, at: usize) -> u32 {
         if self.large {
             let bytes = &self.ids[at * 4..at * 4 + 4];
             u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]])
@@ -117,7 +123,7 @@ impl<'a> RowView<'a> {
     }
 
     #[inline]
-    fn end(&self, at: usize) -> usize {
+    pub(super) fn end(&self, at: usize) -> usize {
         if self.large {
             let bytes = &self.ends[at * 4..at * 4 + 4];
             u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]) as usize

@@ -5,7 +5,7 @@
 //! nothing. Garbage collection is held at the snapshot, so a row that was deleted since cannot reappear. The
 //! `finish` task then verifies the new values at a fresh snapshot.
 
-use ilmenite_alter::Result;
+use ilmenite_alter::{DdlError, Result};
 use ilmenite_boxed_async::boxed_async;
 use ilmenite_store::KvBatch;
 use ilmenite_table::{ExpiredValueFilter, RowExtender};
@@ -62,27 +62,34 @@ impl RowCheck for RowRewriter {
         rows: &StoredRowBatch,
         first_row_number: u64,
     ) -> Result<Option<Violation>, TaskError> {
-        self.written.clear();
-        for at in 0..rows.len() {
-            ilmenite_base::background::yield_periodically(at);
-            self.extender.set_row_number(first_row_number + at as u64);
-            let row = rows.row(at);
-            match self
-                .extender
-                .extend_shared(&row, rows.handle(at)?, &mut self.extended)
-            {
-                Ok(extended) => {
-                    let new = self
-                        .expired
-                        .as_mut()
-                        .map_or(extended, |expired| expired.filter(extended));
-                    if new != row {
-                        self.written.push(rows.key(at), new);
+        let RowRewriter {
+            extender,
+            expired,
+            written,
+            extended,
+        } = self;
+        written.clear();
+        let mut take = |at: usize, row: &[u8]| {
+            let new = expired.as_mut().map_or(row, |expired| expired.filter(row));
+            if new != rows.value(at) {
+                written.push(rows.key(at), new);
+            }
+        };
+        let (stored, mut start) = (rows.to_stored_rows(), 0);
+        while let Some(suspects) = extender
+            .extend_rows(&stored, start, &mut take)
+            .map_err(DdlError::from)?
+        {
+            start = suspects.end;
+            for at in suspects {
+                ilmenite_base::background::yield_periodically(at);
+                extender.set_row_number(first_row_number + at as u64);
+                match extender.extend_shared(&rows.row(at), rows.handle(at)?, extended) {
+                    Ok(row) => take(at, row),
+                    Err(error) => {
+                        return Violation::from_expression_error(at, error, extender.failed_column())
+                            .map(Some);
                     }
-                }
-                Err(error) => {
-                    return Violation::from_expression_error(at, error, self.extender.failed_column())
-                        .map(Some);
                 }
             }
         }

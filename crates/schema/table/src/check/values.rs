@@ -1,5 +1,7 @@
 //! Checks the values of stored rows against the table's definition.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use ilmenite_catalog::{ColumnInfo, SchemaState, TableInfo};
 use ilmenite_codec::key::{decode_record_handle, record_range};
@@ -7,6 +9,7 @@ use ilmenite_codec::row::Cell;
 use ilmenite_codec::{HandleLayout, HandleRef, RowDecoder, RowView};
 use ilmenite_store::{KeyRange, KvBatch, StoreRef, Timestamp};
 use ilmenite_types::Datum;
+use jiff::tz::TimeZone;
 use tokio_util::sync::CancellationToken;
 
 use super::domains::{DomainCheck, DomainProblem};
@@ -14,7 +17,7 @@ use crate::duplicate::{handle_text, push_value};
 use crate::encoding::{handle_layout, is_in_handle, missing_value, row_column};
 use crate::error::{Error, Result};
 use crate::expired_values::ExpiredValueFilter;
-use crate::generated_columns::{CheckConstraintValidator, RowExtender, needs_row_scan};
+use crate::generated_columns::{CheckConstraintValidator, RowExtender, chunks, copy_rows, needs_row_scan};
 use crate::retained::is_saved_from_key;
 use crate::row_numbers::NumberColumn;
 
@@ -116,21 +119,50 @@ impl<'t> ValueCheck<'t> {
         if self.is_empty() {
             return Ok(());
         }
-        for (at, (key, row)) in rows.iter().enumerate() {
-            ilmenite_base::background::yield_periodically(at);
-            let handle = decode_record_handle(key)?;
-            if let Some(problem) = self.problem(row, handle)? {
-                return Err(invalid_row(self.table, handle, &problem));
+        for chunk in chunks(0..rows.len(), self.recompute.chunk_rows()) {
+            let is_suspect = !self.has_derived_values(rows, chunk.clone());
+            for at in chunk {
+                ilmenite_base::background::yield_periodically(at);
+                let (row, handle) = (rows.value(at), decode_record_handle(rows.key(at))?);
+                let mut problem = self.cell_problem(row)?;
+                if problem.is_none() && is_suspect {
+                    problem = self.derived_value_problem(row, handle)?;
+                }
+                if problem.is_none() {
+                    problem = self.constraint_problem(row, handle)?;
+                }
+                if let Some(problem) = problem {
+                    return Err(invalid_row(self.table, handle, &problem));
+                }
             }
         }
         Ok(())
     }
 
-    fn problem(&mut self, row: &[u8], handle: HandleRef<'_>) -> Result<Option<String>> {
+    /// Returns whether a comparison of whole columns proves that no row has a `derived_value_problem`.
+    fn has_derived_values(&mut self, batch: &KvBatch, chunk: Range<usize>) -> bool {
+        if self.computed.is_empty() && self.saved_keys.is_none() {
+            return true;
+        }
+        let rows = copy_rows(batch, chunk);
+        let all = Vec::from_iter(0..rows.len() as u32);
+        let has_saved_keys = |decoders: &[RowDecoder; 2]| {
+            (0..decoders[0].len()).all(|at| {
+                let columns = decoders
+                    .each_ref()
+                    .map(|decoder| decoder.column(at, &rows, &all, &TimeZone::UTC));
+                matches!(columns, [Ok(a), Ok(b)] if (0..all.len()).all(|row| a.datum(row) == b.datum(row)))
+            })
+        };
+        self.saved_keys.as_ref().is_none_or(has_saved_keys) && self.recompute.are_cells_stored(&rows)
+    }
+
+    /// Finds a cell that the row must not have, or must have and lacks.
+    fn cell_problem(&mut self, row: &[u8]) -> Result<Option<String>> {
         let cells = RowView::new(row)?;
         if self
             .expired
-            .as_ref()
+            .as_mut()
             .is_some_and(|expired| expired.has_expired_values(row))
         {
             return Ok(Some("the value of a dropped column was not erased".to_owned()));
@@ -155,6 +187,11 @@ impl<'t> ValueCheck<'t> {
                 )));
             }
         }
+        Ok(None)
+    }
+
+    /// Finds a stored value that differs from the key or the expression that it is derived from.
+    fn derived_value_problem(&mut self, row: &[u8], handle: HandleRef<'_>) -> Result<Option<String>> {
         if let Some([with_key, without_key]) = &self.saved_keys {
             let (row, mut values) = (Bytes::copy_from_slice(row), Vec::new());
             with_key.decode(&row, handle, None, &mut values)?;
@@ -195,6 +232,10 @@ impl<'t> ValueCheck<'t> {
                 )));
             }
         }
+        Ok(None)
+    }
+
+    fn constraint_problem(&mut self, row: &[u8], handle: HandleRef<'_>) -> Result<Option<String>> {
         let Some(checks) = &mut self.checks else {
             return Ok(None);
         };

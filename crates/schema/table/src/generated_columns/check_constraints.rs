@@ -9,7 +9,7 @@ use ilmenite_codec::{HandleRef, RowDecoder, StoredRows};
 use ilmenite_expr::{EvalContext, Expr};
 use ilmenite_types::Datum;
 
-use super::column_chunk::{ColumnChunk, MAX_CHUNK_ROWS, first_invalid_chunk};
+use super::column_chunk::{ColumnChunk, MAX_CHUNK_ROWS, chunks};
 use super::{ExprOwner, ReferencingObject, RowExtender, TableExpr, is_computed_on_read};
 use crate::encoding::{handle_layout, row_column};
 use crate::error::Result;
@@ -90,9 +90,15 @@ impl CheckConstraintValidator {
         if !self.extender.is_empty() || !conditions().all(Expr::is_bounded_by_its_columns) {
             return (start < rows.len()).then(|| start..rows.len());
         }
-        first_invalid_chunk(start..rows.len(), MAX_CHUNK_ROWS, |range| {
-            let chunk = ColumnChunk::decode(rows, range, &self.decoder, &self.positions, self.row.len());
-            chunk.is_ok_and(|chunk| {
+        chunks(start..rows.len(), MAX_CHUNK_ROWS).find(|range| {
+            let chunk = ColumnChunk::decode(
+                rows,
+                range.clone(),
+                &self.decoder,
+                &self.positions,
+                self.row.len(),
+            );
+            !chunk.is_ok_and(|chunk| {
                 conditions().all(|condition| {
                     let truths = condition.truths(&chunk.batch, &chunk.all, &self.context);
                     truths.is_ok_and(|truths| !truths.contains(&Some(false)))

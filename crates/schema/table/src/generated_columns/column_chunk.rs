@@ -72,20 +72,13 @@ pub(crate) fn copy_rows(batch: &KvBatch, range: Range<usize>) -> StoredRows {
     StoredRows::new(data, entries)
 }
 
-/// Divides `rows` into chunks of at most `max_rows`, and returns the first chunk that is not valid.
-pub(super) fn first_invalid_chunk(
-    mut rows: Range<usize>,
-    max_rows: usize,
-    mut is_valid: impl FnMut(Range<usize>) -> bool,
-) -> Option<Range<usize>> {
+/// Divides `rows` into growing chunks of at most `max_rows`, and may yield the CPU before each one.
+pub(crate) fn chunks(mut rows: Range<usize>, max_rows: usize) -> impl Iterator<Item = Range<usize>> {
     let mut len = FIRST_CHUNK_ROWS.min(max_rows);
-    while !rows.is_empty() {
+    std::iter::from_fn(move || {
         ilmenite_base::background::yield_if_due();
         let chunk = rows.start..rows.end.min(rows.start + len);
-        if !is_valid(chunk.clone()) {
-            return Some(chunk);
-        }
         (rows.start, len) = (chunk.end, max_rows.min(len * 8));
-    }
-    None
+        (!chunk.is_empty()).then_some(chunk)
+    })
 }

@@ -9,8 +9,8 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use ilmenite_catalog::{ColumnInfo, IndexId, TableInfo};
-use ilmenite_codec::row::{Cell, CellVector, RowWriter};
-use ilmenite_codec::{ColumnCodec, HandleRef, RowDecoder, RowView};
+use ilmenite_codec::row::{CellVector, RowPatch, RowWriter};
+use ilmenite_codec::{ColumnCodec, HandleRef, RowDecoder};
 use ilmenite_expr::{EvalContext, Expr};
 use ilmenite_types::{Datum, FieldType};
 
@@ -397,8 +397,9 @@ impl RowExtenderState {
                 excluded_indexes.insert(*at);
             }
         }
-        plan.merge(stored, &self.row, &mut self.writer)?;
-        self.writer.finish(out);
+        let value = |at: usize| &self.row[plan.added[at].position];
+        let write = |at: usize, data: &mut Vec<u8>| plan.added[at].codec.encode_cell(value(at), None, data);
+        plan.merge(stored, |at| value(at).is_null(), write, &mut self.writer, out)?;
         Ok(excluded_indexes)
     }
 }
@@ -423,51 +424,27 @@ impl RowExtenderPlan {
         }
     }
 
-    /// Writes the stored row's cells merged with the computed columns. A computed value replaces any stored
-    /// value of the same column.
-    fn merge(&self, stored: &[u8], row: &[Datum], writer: &mut RowWriter) -> Result<()> {
-        writer.clear();
-        let is_null = |column: &&ExtenderOutputColumn| row[column.position] == Datum::Null;
-        let mut values = self.added.iter().filter(|column| !is_null(column)).peekable();
-        let mut nulls = self
-            .added
-            .iter()
-            .filter(is_null)
-            .filter(|column| !column.skip_null);
-        let mut nulls = nulls.by_ref().peekable();
-        let put = |column: &ExtenderOutputColumn, writer: &mut RowWriter| {
-            let value = &row[column.position];
-            writer.value(column.id, |data| column.codec.encode_cell(value, None, data))
-        };
-        for cell in RowView::new(stored)?.cells() {
-            let (id, cell) = cell?;
-            let id = cell_id(id)?;
-            if self.added.binary_search_by_key(&id, |column| column.id).is_ok() {
-                continue;
-            }
-            match cell {
-                Cell::Value(bytes) => {
-                    while let Some(column) = values.next_if(|column| column.id < id) {
-                        put(column, writer)?;
-                    }
-                    writer.value(id, |data| {
-                        data.extend_from_slice(bytes);
-                        Ok(())
-                    })?;
-                }
-                Cell::Null | Cell::Missing => {
-                    while let Some(column) = nulls.next_if(|column| column.id < id) {
-                        writer.null(column.id);
-                    }
-                    writer.null(id);
-                }
+    /// Appends the stored row to `out`, with the added columns in place of any stored cells of theirs. `write`
+    /// appends the cell of the added column at a position. It is not called for a column that `is_null`.
+    #[inline]
+    fn merge(
+        &self,
+        stored: &[u8],
+        is_null: impl Fn(usize) -> bool,
+        write: impl Fn(usize, &mut Vec<u8>) -> ilmenite_types::Result<()>,
+        writer: &mut RowWriter,
+        out: &mut Vec<u8>,
+    ) -> Result<()> {
+        let mut patch = RowPatch::new(stored, writer)?;
+        for (at, column) in self.added.iter().enumerate() {
+            let writer = patch.remove(column.id)?;
+            if !is_null(at) {
+                writer.value(column.id, |data| write(at, data))?;
+            } else if !column.skip_null {
+                writer.null(column.id);
             }
         }
-        for column in values {
-            put(column, writer)?;
-        }
-        nulls.for_each(|column| writer.null(column.id));
-        Ok(())
+        Ok(patch.finish(out)?)
     }
 }
 
