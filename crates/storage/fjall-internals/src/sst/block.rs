@@ -44,6 +44,21 @@ pub(crate) struct Item {
 }
 
 impl Item {
+    /// Replaces `key` with the item's whole key. Short parts are copied with a constant length, which avoids
+    /// calls of `memcpy`.
+    #[inline(always)]
+    pub(super) fn copy_key(&self, data: &[u8], key: &mut Vec<u8>) {
+        key.clear();
+        for (start, end) in [self.prefix, self.rest] {
+            let len = key.len() + end - start;
+            match data[start..].first_chunk::<16>() {
+                Some(chunk) if end - start <= chunk.len() => key.extend_from_slice(chunk),
+                _ => key.extend_from_slice(&data[start..end]),
+            }
+            key.truncate(len);
+        }
+    }
+
     #[inline]
     pub(super) fn is_before(&self, data: &[u8], to: &[u8]) -> bool {
         let (prefix, rest) = (
@@ -221,7 +236,7 @@ impl BlockEntryIter {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn next(&mut self) -> Option<Item> {
         prefetch_from(&self.data, self.place.at, &mut self.prefetched);
         self.place.next(&self.data, self.base, self.restarts.interval)

@@ -155,7 +155,7 @@ impl SstIter {
                 if passed > MAX_OLD_VERSIONS {
                     return Ok(None);
                 }
-                source.advance()?;
+                source.advance_inline()?;
                 passed += 1;
             }
         }

@@ -151,20 +151,42 @@ impl Source {
     /// Moves to the next key. Returns `false` at the end.
     pub(super) fn advance(&mut self) -> Result<bool> {
         while let Some(item) = self.rest.next()? {
-            let data = self.rest.data();
-            let prefix = &data[item.prefix.0..item.prefix.1];
-            let rest = &data[item.rest.0..item.rest.1];
-            if item.seqno < self.seqno && !is_joined(&self.key, prefix, rest) {
-                debug_assert!(*self.key < *[prefix, rest].concat(), "keys of a source ascend");
-                self.key.clear();
-                self.key.extend_from_slice(prefix);
-                self.key.extend_from_slice(rest);
-                self.head = item;
+            if self.accept(item) {
                 return Ok(true);
             }
         }
         self.ended = true;
         Ok(false)
+    }
+
+    /// Works like `advance`, for a loop that is worth inlining the step within a block.
+    #[inline(always)]
+    pub(super) fn advance_inline(&mut self) -> Result<bool> {
+        if let SourceIter::Blocks(blocks) = &mut self.rest
+            && let Some(entries) = &mut blocks.entries
+            && let Some(item) = entries.next()
+            && self.accept(item)
+        {
+            return Ok(true);
+        }
+        self.advance()
+    }
+
+    /// Makes an item the current entry, unless it is too new or is an older entry of the current key.
+    #[inline(always)]
+    fn accept(&mut self, item: Item) -> bool {
+        let data = self.rest.data();
+        let (prefix, rest) = (
+            &data[item.prefix.0..item.prefix.1],
+            &data[item.rest.0..item.rest.1],
+        );
+        if item.seqno >= self.seqno || is_joined(&self.key, prefix, rest) {
+            return false;
+        }
+        debug_assert!(*self.key < *[prefix, rest].concat(), "keys of a source ascend");
+        item.copy_key(data, &mut self.key);
+        self.head = item;
+        true
     }
 
     /// Advances within the current block while entries are before `limit` and `take` returns `true` for them.
@@ -187,11 +209,7 @@ impl Source {
                 && take(data, item)
         });
         if let Some(item) = last.and_then(|at| entries.passed(at)) {
-            self.key.clear();
-            self.key
-                .extend_from_slice(&entries.data[item.prefix.0..item.prefix.1]);
-            self.key
-                .extend_from_slice(&entries.data[item.rest.0..item.rest.1]);
+            item.copy_key(&entries.data, &mut self.key);
             self.head = item;
         }
     }
