@@ -78,6 +78,9 @@ impl TikvCoprocessorStream {
         is_supported: Arc<AtomicBool>,
         mut request: CoprocessorRequest,
     ) -> Result<Self> {
+        if let Some(paging) = &mut request.paging {
+            paging.bytes = crate::scan::answer_bytes(paging.bytes, request.bypass_cache);
+        }
         Ok(TikvCoprocessorStream {
             unassigned: ScanRanges::new(std::mem::take(&mut request.ranges), request.reverse)?,
             slots: VecDeque::new(),

@@ -28,6 +28,14 @@ const MAX_BATCH_BYTES: usize = 8 << 20;
 const BUILD_BATCHES: usize = 8;
 const BUILD_ANSWER_BYTES: usize = 1 << 20;
 
+/// Returns the size of the responses to request for a reader of batches of `batch_bytes`.
+pub(crate) fn answer_bytes(batch_bytes: usize, bypasses_cache: bool) -> usize {
+    match bypasses_cache && background::is_background_thread() && !background::is_throttled() {
+        true => batch_bytes.max(BUILD_ANSWER_BYTES.min(batch_bytes.saturating_mul(BUILD_BATCHES))),
+        false => batch_bytes,
+    }
+}
+
 /// The position and state of a scan between two requests.
 struct Cursor {
     cluster: Arc<Cluster>,
@@ -155,11 +163,10 @@ impl Cursor {
     }
 
     fn wanted_bytes(&self) -> usize {
-        let batch_bytes = self.options.batch_bytes.min(MAX_BATCH_BYTES);
-        match self.options.bypass_cache && background::is_background_thread() && !background::is_throttled() {
-            true => batch_bytes.max(BUILD_ANSWER_BYTES.min(batch_bytes * BUILD_BATCHES)),
-            false => batch_bytes,
-        }
+        answer_bytes(
+            self.options.batch_bytes.min(MAX_BATCH_BYTES),
+            self.options.bypass_cache,
+        )
     }
 
     fn wanted_pairs(&self) -> usize {
