@@ -134,6 +134,7 @@ pub(super) async fn run(
             ts: part.ts,
             options: ScanOptions {
                 limit: SCAN_KEYS,
+                is_last_pass: true,
                 ..ilmenite_table::scan_options(batch_rows)
             },
             limiter: None,

@@ -34,6 +34,8 @@ pub struct ReadBounds<'k> {
     pub end: Option<&'k [u8]>,
     /// Whether this is a long scan, whose blocks must not evict frequently read blocks from the block cache.
     pub is_long: bool,
+    /// Whether a long scan must not use even the free space of the block cache.
+    pub is_last_pass: bool,
     /// A hint that the entries with lower sequence numbers are not needed. The iterator may omit them, and
     /// may return those of them that were deleted.
     pub min_seqno: SeqNo,
@@ -45,6 +47,7 @@ impl<'k> ReadBounds<'k> {
             from,
             end: None,
             is_long: false,
+            is_last_pass: false,
             min_seqno: 0,
         }
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ilmenite_boxed_async::boxed_async;
-use ilmenite_store::KvBatch;
+use ilmenite_store::{KvBatch, ScanOptions};
 use ilmenite_task::{
     Cleanup, GatherInput, Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskKind,
 };
@@ -61,7 +61,10 @@ impl TaskKind for ValidateKind {
         let meta = context.task.meta.parsed::<BuildMeta>()?;
         let ranges = parse::<ReadMeta>(&context.subtask.meta)?.ranges();
         let (_, batch_rows) = self.0.settings(meta.job_id).await?;
-        let options = ilmenite_table::scan_options(batch_rows);
+        let options = ScanOptions {
+            is_last_pass: true,
+            ..ilmenite_table::scan_options(batch_rows)
+        };
         let mut validator = RangeValidator::new(&self.0, &context, &meta)?;
         let mut state: ValidateCheckpoint = restore(&context)?;
         let (mut checkpoints, mut batch) = (Checkpoints::new(&self.0, &context), KvBatch::new());

@@ -103,6 +103,7 @@ impl VersionScan {
             from: &segment.start,
             end: segment.end.as_deref(),
             is_long: true,
+            is_last_pass: false,
             min_seqno: self.min_seqno,
         };
         let entries =

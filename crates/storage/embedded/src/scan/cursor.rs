@@ -22,6 +22,7 @@ use ilmenite_store::{Result, ScanOptions, Timestamp};
 pub(super) struct Cursor {
     pub(super) segment: Segment,
     is_long: bool,
+    is_last_pass: bool,
     /// The iterator of a forward scan. It is `None` while rows are read from `cached`.
     pub(super) iter: Option<EntryIter>,
     /// The iterator of a reverse scan.
@@ -42,6 +43,7 @@ impl Cursor {
         let mut cursor = Cursor {
             segment,
             is_long: options.bypass_cache,
+            is_last_pass: options.is_last_pass,
             iter: None,
             backward: None,
             started: false,
@@ -72,6 +74,7 @@ impl Cursor {
         let reach = ReadBounds {
             end: self.segment.end.as_deref(),
             is_long: self.is_long,
+            is_last_pass: self.is_last_pass,
             ..ReadBounds::onward(from)
         };
         let open = match self.segment.is_end_exact {

@@ -74,7 +74,10 @@ impl Source {
         let blocks = Blocks {
             tree: tree.id(),
             files: tree.tree_config().descriptor_table.clone(),
-            long: reach.is_long.then(CacheAdmission::default),
+            long: reach.is_long.then_some(CacheAdmission {
+                admits_none: reach.is_last_pass,
+                full_for: 0,
+            }),
             run,
             left: first..first + wanted,
             from: reach.from.to_vec(),
@@ -451,8 +454,8 @@ impl OpenTable {
 }
 
 /// The admission check that lets a long scan cache its blocks only while the block cache has free space.
-#[derive(Default)]
 struct CacheAdmission {
+    admits_none: bool,
     /// The number of further blocks for which the cache is assumed to be full. This avoids querying the
     /// cache's size, which locks every shard.
     full_for: u8,
@@ -460,8 +463,8 @@ struct CacheAdmission {
 
 impl CacheAdmission {
     fn is_left(&mut self, cache: &Cache, bytes: u32) -> bool {
-        if self.full_for > 0 {
-            self.full_for -= 1;
+        if self.admits_none || self.full_for > 0 {
+            self.full_for = self.full_for.saturating_sub(1);
         } else if cache.size() + u64::from(bytes) < cache.capacity() / 8 * 7 {
             return true;
         } else {
