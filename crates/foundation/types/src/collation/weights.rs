@@ -528,3 +528,16 @@ pub(super) fn class(levels: Levels, character: &[u8]) -> u64 {
         (class ^ u64::from(weight)).wrapping_mul(FACTOR).rotate_left(23)
     })
 }
+
+#[cfg(test)]
+proptest::proptest! {
+    #[test]
+    fn sort_key_has_the_weights_of_the_general_lookup(text in "([ -~]{0,20}[\\x00\\tßé한😀\\x{4e00}]?){0,4}") {
+        for levels in [GENERAL, UCA_4_0_0, UCA_9_0_0_AS_CS] {
+            let mut key = Vec::new();
+            sort_key(levels, text.as_bytes(), &mut key);
+            let weights = levels.iter().flat_map(|level| [0].into_iter().chain(level.weights(text.as_bytes())));
+            proptest::prop_assert_eq!(key, Vec::from_iter(weights.skip(1).flat_map(u16::to_be_bytes)));
+        }
+    }
+}

@@ -1,6 +1,6 @@
-//! Checks that a batch of rows gets the same index entries as DML gives each row.
+//! Checks that a batch of rows gets the same index entries and cells as DML gives each row.
 
-use ilmenite_catalog::TableInfo;
+use ilmenite_catalog::{SchemaState, TableInfo};
 use ilmenite_codec::key::decode_record_handle;
 use ilmenite_codec::{HandleRef, IndexEncoder, StoredRows, record_key};
 use ilmenite_expr::{EvalContext, convert_for_column};
@@ -9,8 +9,8 @@ use ilmenite_types::{Collation, Datum, FieldFlags, FieldType, TypeCode};
 
 use super::IndexEntries;
 use crate::encoding::IndexCodec;
-use crate::generated_columns::RowExtender;
 use crate::generated_columns::tests::{index, stored, table};
+use crate::generated_columns::{OLD_VERSION_QUALIFIER, RowExtender, copy_rows};
 
 const TEXTS: &str = "|a|Ab|ab  | x|ÉßİǅK|😀|007|-1.255|1e30|99999999999999999999|2024-02-29 23:59:59.75|0000-00-00|\
     838:59:59|0123456789abcdefghijklmnopqrstuvwxyz|{\"k\": \"Ab \"}|{\"k\": \"é\\n\", \"l\": 1}|{\"k\": [1.5, null]}|\
@@ -211,6 +211,62 @@ fn batches_give_the_entries_of_single_rows_for_every_collation() {
                 "{expression} in {collation:?}"
             );
         }
+    }
+}
+
+/// Compares the rewrite of whole batches with that of single rows, for a type change. Returns the number of rows
+/// that can be converted.
+fn compare_rewrites(from: &FieldType, to: &FieldType) -> usize {
+    let mut table = table(&["id", "a", "b"]);
+    table.columns[1].field_type = from.clone();
+    let old_rows = rows(&table);
+    let mut shadow = table.columns[1].clone();
+    (shadow.id, shadow.offset, shadow.state) = (4, 3, SchemaState::WriteReorganization);
+    (shadow.field_type, shadow.generated.stored) = (to.clone(), true);
+    shadow.generated.expression = format!("`{OLD_VERSION_QUALIFIER}`.a");
+    table.columns.push(shadow);
+    let mut extender = RowExtender::for_new_columns(&table).unwrap();
+    let rewrite = |extender: &mut RowExtender, rows: &KvBatch| {
+        let (stored, mut new) = (copy_rows(rows, 0..rows.len()), Vec::new());
+        let failed = extender.extend_rows(&stored, 0, |_, row| new.push(row.to_vec()));
+        failed.unwrap().is_none().then_some(new)
+    };
+    let (mut valid, mut expected) = (KvBatch::new(), Vec::new());
+    for pair @ (key, row) in &old_rows {
+        let handle = decode_record_handle(key).unwrap();
+        let alone = extender.extended(row, handle).ok().map(|row| vec![row.to_vec()]);
+        assert_eq!(
+            rewrite(&mut extender, &batch([pair])),
+            alone,
+            "{from:?} to {to:?}, {handle:?}"
+        );
+        if let Some([new]) = alone.as_deref() {
+            let mut rewritten = KvBatch::new();
+            rewritten.push(key, new);
+            assert!(extender.are_cells_stored(&copy_rows(&rewritten, 0..1)));
+            assert_eq!(
+                extender.are_cells_stored(&copy_rows(&batch([pair]), 0..1)),
+                new == row
+            );
+            // A writer has already converted every fifth row.
+            valid.push(key, if valid.len() % 5 == 4 { new } else { row });
+            expected.push(new.clone());
+        }
+    }
+    assert_eq!(
+        rewrite(&mut extender, &valid),
+        Some(expected),
+        "{from:?} to {to:?}"
+    );
+    valid.len()
+}
+
+#[test]
+fn batches_are_rewritten_like_single_rows_for_every_pair_of_types() {
+    let types = types();
+    for from in &types {
+        let compared: usize = types.iter().map(|to| compare_rewrites(from, to)).sum();
+        assert!(compared > 20, "{from:?}: {compared}");
     }
 }
 

@@ -306,3 +306,24 @@ fn a_long_memtable_is_flushed() {
     assert_eq!(rest_of(before), expected);
     assert_eq!(rest_of(tables.open(ReadBounds::onward(&[])).unwrap()), expected);
 }
+
+#[test]
+fn last_pass_leaves_the_block_cache_alone() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Database::builder(dir.path()).open().unwrap();
+    let keyspace = db.keyspace("rows", KeyspaceCreateOptions::default).unwrap();
+    (0..100).for_each(|i| keyspace.insert(key(i), [0; 1000]).unwrap());
+    keyspace.rotate_memtable_and_wait().unwrap();
+    let seen = SstVersionTracker::default();
+    let tables = Tables::at_rest(&db, &keyspace, &seen);
+    let is_cached = [true, false].map(|is_last_pass| {
+        let bounds = ReadBounds {
+            is_long: true,
+            is_last_pass,
+            ..ReadBounds::onward(&[])
+        };
+        assert_eq!(rest_of(tables.open(bounds).unwrap()).len(), 100);
+        keyspace.tree.tree_config().cache.size() > 50_000
+    });
+    assert_eq!(is_cached, [false, true]);
+}
