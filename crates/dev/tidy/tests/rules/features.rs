@@ -54,6 +54,6 @@ fn dist_profile_optimizes_every_package_for_speed() {
         .lines()
         .filter(|line| line.contains("opt-level"))
     {
-        assert!(line.ends_with("opt-level = 3"), "{line}");
+        assert!(line.contains("opt-level = 3"), "{line}");
     }
 }
