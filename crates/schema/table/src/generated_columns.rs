@@ -231,7 +231,7 @@ fn converts_via_string(from: &FieldType, to: &FieldType, is_shadow: bool) -> boo
     match from.tp {
         TypeCode::Float => is_member || to.is_string(),
         TypeCode::Double => is_shadow && (is_member || to.is_string()),
-        TypeCode::NewDecimal => is_shadow && is_member,
+        TypeCode::NewDecimal if is_member => is_shadow,
         _ if is_shadow && to.is_string() => from.tp == TypeCode::Year || from.flags.has(FieldFlags::ZEROFILL),
         _ => is_shadow && is_member && from.is_integer(),
     }
