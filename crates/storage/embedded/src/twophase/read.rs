@@ -267,6 +267,8 @@ impl TwoPhase {
             limit: (limit - answer.pairs).saturating_add(overlay.len()),
             batch_bytes: BATCH_BYTES,
             bypass_cache,
+            // As in TiKV, a request with `not_fill_cache` adds nothing to the block cache.
+            is_last_pass: options.bypass_cache,
             ..ScanOptions::default()
         };
         let keyspaces = self.core.keyspaces.clone();
