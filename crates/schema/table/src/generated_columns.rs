@@ -232,6 +232,8 @@ fn converts_via_string(from: &FieldType, to: &FieldType, is_shadow: bool) -> boo
         TypeCode::Float => is_member || to.is_string(),
         TypeCode::Double => is_shadow && (is_member || to.is_string()),
         TypeCode::NewDecimal if is_member => is_shadow,
+        // Released versions accept a string that is too short for the leading zeros, and omit them.
+        TypeCode::NewDecimal if !to.is_blob() && to.flen < from.flen + i32::from(from.decimal > 0) => false,
         _ if is_shadow && to.is_string() => from.tp == TypeCode::Year || from.flags.has(FieldFlags::ZEROFILL),
         _ => is_shadow && is_member && from.is_integer(),
     }
