@@ -83,9 +83,7 @@ fn load(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Core> {
     if is_outdated {
         write_format(&path, &keyspaces.db, &keyspaces.meta)?;
     }
-    let reserve_bytes = options.reserve_disk_bytes;
-    let compactions =
-        CompactionThreads::start(&keyspaces.compactions, &keyspaces.db, &health, reserve_bytes)?;
+    let compactions = CompactionThreads::start(&keyspaces.compactions, &keyspaces.db, &health, &options)?;
 
     let bound = Timestamp(keyspaces.meta_u64(meta::TIMESTAMP_BOUND)?.unwrap_or(0));
     // Network clients keep running when this machine crashes. The upper bound on allocated timestamps must

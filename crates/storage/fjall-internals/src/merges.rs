@@ -18,6 +18,10 @@ const THRESHOLD: u8 = 4;
 /// The most SSTs that may wait in level 0 because an ingest has written them.
 const MAX_WAITING_SSTS: usize = WORKER_THRESHOLD as usize / 2;
 
+/// The bounds on the size of the SSTs that a compaction writes. The upper bound is fjall's default.
+const MIN_SST_BYTES: u64 = 1 << 20;
+const MAX_SST_BYTES: u64 = 64 << 20;
+
 /// Returns fjall's default options for a new keyspace, except that fjall's workers do not compact it, and
 /// that the indexes of its SSTs are in the block cache. Pinned indexes would grow with the data.
 ///
@@ -40,13 +44,27 @@ fn unseen_before(db: &Database) -> SeqNo {
     db.supervisor.snapshot_tracker.get_seqno_safe_to_gc()
 }
 
-/// Runs the next step of leveled compaction, if the keyspace needs one.
-pub fn step(db: &Database, keyspace: &Keyspace) -> fjall::Result<()> {
+/// Runs the next step of leveled compaction, if the keyspace needs one. A full memtable has
+/// `memtable_bytes`.
+pub fn step(db: &Database, keyspace: &Keyspace, memtable_bytes: u64) -> fjall::Result<()> {
     if is_merge_premature(keyspace) {
         return Ok(());
     }
-    let strategy = Arc::new(Leveled::default().with_l0_threshold(THRESHOLD));
-    Ok(keyspace.tree.compact(strategy, unseen_before(db))?)
+    let strategy = Leveled::default()
+        .with_l0_threshold(THRESHOLD)
+        .with_table_target_size(sst_bytes(keyspace.disk_space(), memtable_bytes));
+    Ok(keyspace.tree.compact(Arc::new(strategy), unseen_before(db))?)
+}
+
+/// Chooses the size of new SSTs, and with it the capacity of level 1, which is `THRESHOLD` SSTs.
+///
+/// Each merge of level 0 rewrites level 1, and each full level 1 rewrites the rest of the keyspace. For `F` bytes
+/// in level 0 and `K` in the keyspace, a capacity `C` writes each byte about `C / 2F + K / C` times, which is least
+/// at `C = sqrt(2FK)`. With fjall's fixed capacity, a few small flushes would rewrite up to 256 MiB.
+fn sst_bytes(keyspace_bytes: u64, memtable_bytes: u64) -> u64 {
+    let threshold = u64::from(THRESHOLD);
+    let capacity = (2 * threshold * memtable_bytes).isqrt() * keyspace_bytes.isqrt();
+    (capacity / threshold).clamp(MIN_SST_BYTES, MAX_SST_BYTES)
 }
 
 /// Returns whether level 0 is due for a merge only because a large ingest consists of many SSTs.

@@ -269,11 +269,36 @@ fn compactions_write_two_level_indexes_in_new_and_upgraded_keyspaces() {
             keyspace.insert("key", "value").unwrap();
             flush_active(&keyspace);
         }
-        merges::step(&db, &keyspace).unwrap();
+        merges::step(&db, &keyspace, 64 << 20).unwrap();
         let version = keyspace.tree.current_version();
         let has_two_levels = version.iter_tables().map(|table| table.regions.index.is_some());
         assert_eq!(Vec::from_iter(has_two_levels), [true], "{name}");
     }
+}
+
+#[test]
+fn small_flushes_do_not_rewrite_a_large_keyspace() {
+    const MEMTABLE_BYTES: u64 = 64 << 10;
+    let dir = tempfile::tempdir().unwrap();
+    let db = open_with_workers(dir.path(), 0);
+    let options = || merges::keyspace_options().data_block_compression_policy(CompressionPolicy::disabled());
+    let keyspace = db.keyspace("rows", options).unwrap();
+    let flush = |stride: usize, bytes: usize| {
+        for key in (0..=100u8).step_by(stride) {
+            keyspace.insert([key], vec![key; bytes]).unwrap();
+        }
+        flush_active(&keyspace);
+        merges::step(&db, &keyspace, MEMTABLE_BYTES).unwrap();
+    };
+    let ssts = || BTreeSet::from_iter(keyspace.tree.current_version().iter_tables().map(Table::id));
+    flush(1, 60_000);
+    let loaded = ssts();
+    for _ in 0..12 {
+        flush(10, 1000);
+    }
+    assert!(ssts().is_superset(&loaded));
+    assert!(keyspace.tree.l0_run_count() < 4);
+    assert_eq!(keyspace.get([10]).unwrap().unwrap().len(), 1000);
 }
 
 #[test]

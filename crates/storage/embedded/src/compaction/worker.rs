@@ -15,6 +15,7 @@ use crate::disk_health::DiskHealth;
 use crate::disk_space::{self, WritePurpose};
 use crate::error::map_error;
 use crate::keyspaces::DataSize;
+use crate::options::EmbeddedOptions;
 use ilmenite_fjall_internals::{hidden_api, merges, sst_files};
 use ilmenite_store::{Error, Result};
 
@@ -47,6 +48,7 @@ struct Worker {
     db: Database,
     health: Arc<DiskHealth>,
     reserve_bytes: u64,
+    memtable_bytes: u64,
 }
 
 impl CompactionThreads {
@@ -54,13 +56,14 @@ impl CompactionThreads {
         scheduler: &Arc<CompactionScheduler>,
         db: &Database,
         health: &Arc<DiskHealth>,
-        reserve_bytes: u64,
+        options: &EmbeddedOptions,
     ) -> Result<Self> {
         let worker = Worker {
             scheduler: scheduler.clone(),
             db: db.clone(),
             health: health.clone(),
-            reserve_bytes,
+            reserve_bytes: options.reserve_disk_bytes,
+            memtable_bytes: options.memtable_bytes,
         };
         let mut started = CompactionThreads {
             scheduler: scheduler.clone(),
@@ -147,7 +150,8 @@ impl Worker {
         let had_failed = state.failure.is_some();
         let writer = SstWriterGuard::new(tree, &mut state);
         drop(state);
-        let outcome = self.compact(tree, writer, merges::step);
+        let step = |db: &_, keyspace: &_| merges::step(db, keyspace, self.memtable_bytes);
+        let outcome = self.compact(tree, writer, step);
         let mut state = tree.state.lock();
         state.settled = Some(version);
         match outcome {
@@ -167,7 +171,7 @@ impl Worker {
         &self,
         tree: &Arc<Tree>,
         writer: SstWriterGuard,
-        merge: fn(&Database, &Keyspace) -> fjall::Result<()>,
+        merge: impl FnOnce(&Database, &Keyspace) -> fjall::Result<()>,
     ) -> Result<()> {
         self.health.check()?;
         let (worker, checked) = (self.clone(), tree.clone());

@@ -227,7 +227,7 @@ fn overlapping_ingests_are_merged_only_when_they_form_many_runs() {
             .unwrap()
             .attach()
             .unwrap();
-        merges::step(&db, &keyspace).unwrap();
+        merges::step(&db, &keyspace, 64 << 20).unwrap();
         keyspace.tree.l0_run_count()
     };
     assert_eq!([(); 5].map(runs_after_ingest), [0, 1, 2, 3, 0]);
