@@ -516,9 +516,6 @@ impl Connection {
                 prepared.types.push(ParamType { code, unsigned });
             }
         }
-        if prepared.types.len() != n {
-            return Err(Error::malformed_packet());
-        }
         let mut params = Vec::with_capacity(n);
         for i in 0..n {
             let datum = if let Some(data) = prepared.long_data.remove(&(i as u16)) {
@@ -526,7 +523,9 @@ impl Connection {
             } else if nulls[i / 8] & (1 << (i % 8)) != 0 {
                 Datum::Null
             } else {
-                read_param(r, prepared.types[i]).map_err(malformed)?
+                // Connector/J sends no types as long as all values are NULL.
+                let ty = prepared.types.get(i).ok_or_else(Error::malformed_packet)?;
+                read_param(r, *ty).map_err(malformed)?
             };
             // Reject NaN and infinity: no column can store them, and they would compare equal to every
             // number.
@@ -541,8 +540,9 @@ impl Connection {
             }
             params.push(datum);
         }
-        self.session
-            .decode_params(&mut params, |at| prepared.types[at].is_text());
+        self.session.decode_params(&mut params, |at| {
+            prepared.types.get(at).is_some_and(|ty| ty.is_text())
+        });
         prepared.reset();
         Ok((id, wants_cursor, params))
     }

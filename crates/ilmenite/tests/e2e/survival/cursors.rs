@@ -50,7 +50,7 @@ impl Client {
     async fn prepare(&mut self, text: &str) -> u32 {
         self.raw.send(0, &[&[0x16u8][..], text.as_bytes()].concat()).await;
         let answer = self.read().await.expect("prepared");
-        for _ in 0..answer[5] * (1 + u8::from(self.has_eof)) {
+        for _ in 0..(answer[5] + answer[7]) * (1 + u8::from(self.has_eof)) {
             self.read().await.expect("a column, or their end");
         }
         u32::from_le_bytes([answer[1], answer[2], answer[3], answer[4]])
@@ -85,6 +85,20 @@ impl Client {
 
 fn ints(values: &[i32]) -> Vec<Vec<u8>> {
     values.iter().map(|n| n.to_le_bytes().to_vec()).collect()
+}
+
+/// Connector/J sends no types as long as all values are NULL.
+#[tokio::test]
+async fn execution_needs_no_types_for_null_parameters() {
+    let server = Server::start().await;
+    let mut c = Client::new(&server, DEPRECATE_EOF).await;
+    let id = c.prepare("SELECT a FROM t WHERE ? IS NULL ORDER BY a").await;
+    c.send(0x17, id, &[0, 1, 0, 0, 0, 0, 0, 7]).await;
+    assert_eq!(c.read().await, Err(1835), "a value without a type");
+    c.send(0x17, id, &[0, 1, 0, 0, 0, 1, 0]).await;
+    assert_eq!(c.read().await, Ok(vec![1]));
+    c.read().await.expect("a column");
+    assert_eq!(c.rows().await.map(|(rows, _)| rows), Ok(ints(&[1, 2, 3])));
 }
 
 #[tokio::test]
