@@ -1,9 +1,12 @@
 //! Compiles and matches LIKE patterns.
 
+use std::sync::Arc;
+
 use ilmenite_base::off_the_runtime;
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{Collation, Datum};
 use memchr::memmem::Finder;
+use parking_lot::RwLock;
 
 use crate::context::EvalContext;
 use crate::value;
@@ -30,6 +33,23 @@ pub struct LikePattern {
     pieces: Vec<LikeToken>,
     /// The fast path for the common case: a pattern without `_` in a collation that compares bytes.
     plain: Option<LiteralSegments>,
+    /// The class of each ASCII character, unless the collation compares bytes.
+    ascii_classes: Option<Arc<AsciiClasses>>,
+}
+
+type AsciiClasses = [u64; 128];
+
+/// Returns the `Collation::char_class` of each ASCII character. They are computed once for each collation.
+fn ascii_classes(collation: Collation) -> Arc<AsciiClasses> {
+    static KNOWN: RwLock<Vec<(Collation, Arc<AsciiClasses>)>> = RwLock::new(Vec::new());
+    if let Some((_, classes)) = KNOWN.read().iter().find(|(known, _)| *known == collation) {
+        return classes.clone();
+    }
+    let classes = Arc::new(std::array::from_fn(|byte| {
+        collation.char_class(char::from(byte as u8))
+    }));
+    KNOWN.write().push((collation, Arc::clone(&classes)));
+    classes
 }
 
 /// A pattern split into the literal byte strings before, between and after its `%` wildcards.
@@ -117,7 +137,12 @@ impl LikePattern {
             }
         }
         let plain = LiteralSegments::of(&pieces, collation);
-        LikePattern { pieces, plain }
+        let ascii_classes = (!collation.is_bin()).then(|| ascii_classes(collation));
+        LikePattern {
+            pieces,
+            plain,
+            ascii_classes,
+        }
     }
 
     pub fn matches(&self, text: &[u8], collation: Collation, ctx: &EvalContext) -> Result<bool> {
@@ -164,8 +189,11 @@ impl LikePattern {
                 }
                 Some(expected) if at < text.len() => {
                     let (c, len) = next_char(&text[at..], collation);
-                    let fits = match expected {
-                        LikeToken::Char(p) => collation.chars_equal(*p, c),
+                    let fits = match (expected, &self.ascii_classes) {
+                        (LikeToken::Char(p), Some(classes)) if p.is_ascii() && c.is_ascii() => {
+                            classes[*p as usize] == classes[c as usize]
+                        }
+                        (LikeToken::Char(p), _) => collation.chars_equal(*p, c),
                         _ => true,
                     };
                     if fits {
