@@ -219,12 +219,7 @@ fn str_to_date(a: &Args<'_>) -> Result<Datum> {
     } else {
         TimeKind::DateTime
     };
-    // `STR_TO_DATE` requires each date field to be within its range, but does not check the day against the
-    // length of the month.
-    let flags = DateFlags {
-        invalid_dates: true,
-        ..value::date_flags(a.ctx.sql_mode)
-    };
+    let flags = value::date_flags(a.ctx.sql_mode);
     let made = read
         .fields()
         .and_then(|(fields, micros)| Time::from_fields(kind, fields, micros, a.own_fsp(), flags).ok());

@@ -145,14 +145,18 @@ fn in_base(a: &Args<'_>, from: i64, to: i64) -> Result<Datum> {
         None => (false, body.strip_prefix('+').unwrap_or(body)),
     };
     let radix = from.unsigned_abs() as u32;
-    let magnitude = body
-        .chars()
-        .map_while(|c| c.to_digit(radix))
-        .fold(0u64, |n, digit| {
-            n.checked_mul(u64::from(radix))
-                .and_then(|n| n.checked_add(u64::from(digit)))
-                .unwrap_or(u64::MAX)
-        });
+    let mut digits = body.chars().map_while(|c| c.to_digit(radix)).peekable();
+    let has_digits = digits.peek().is_some();
+    let magnitude = digits.try_fold(0u64, |n, digit| {
+        n.checked_mul(radix.into())?.checked_add(digit.into())
+    });
+    if !has_digits || magnitude.is_none() {
+        a.ctx.lossy(Error::truncated_wrong_value(
+            "DECIMAL",
+            value::shown(s.as_bytes()),
+        ))?;
+    }
+    let magnitude = magnitude.unwrap_or(u64::MAX);
     // A negative source base means that the number is signed.
     let bits = match (from < 0, negative) {
         (true, true) => -(magnitude.min(1 << 63) as i128) as i64 as u64,
