@@ -97,6 +97,9 @@ impl Binder<'_> {
         {
             item.column.field_type.flags.set(FieldFlags::NOT_NULL, false);
         }
+        // Groups are distinct already if all of their keys are selected.
+        let is_selected = |key: &Expr| items.iter().any(|item| item.expr == *key);
+        let distinct = select.distinct && !(grouped && !select.rollup && keys.iter().all(is_selected));
         let (items, columns) = items.into_iter().map(|item| (item.expr, item.column)).unzip();
         let clauses = BoundSelect {
             tree,
@@ -106,7 +109,7 @@ impl Binder<'_> {
             keys,
             having,
             order,
-            distinct: select.distinct,
+            distinct,
             limit_is_optional: false,
             windows: std::mem::take(&mut self.blocks[level].windows),
         };
