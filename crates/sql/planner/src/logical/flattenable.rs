@@ -16,7 +16,7 @@ impl FlattenableQuery {
     /// Captures a derived table whose rows are exactly those of a join of base tables.
     pub(crate) fn of_derived(query: &LogicalQuery) -> Option<Self> {
         let select = query.plain_select().filter(|select| select.order.is_empty())?;
-        FlattenableQuery::of(
+        FlattenableQuery::with_outer_joins(
             &query.block,
             select.tree.as_ref()?,
             &select.conditions,
@@ -32,6 +32,15 @@ impl FlattenableQuery {
         conditions: &[Expr],
         selected: Vec<Expr>,
     ) -> Option<Self> {
+        FlattenableQuery::with_outer_joins(block, tree, conditions, selected).filter(|_| !block.outer_joins)
+    }
+
+    fn with_outer_joins(
+        block: &QueryBlock,
+        tree: &FromTree,
+        conditions: &[Expr],
+        selected: Vec<Expr>,
+    ) -> Option<Self> {
         let mut exprs: Vec<&Expr> = conditions.iter().chain(selected.first()).collect();
         tree.conditions(&mut exprs);
         if exprs
@@ -40,7 +49,7 @@ impl FlattenableQuery {
         {
             return None;
         }
-        if block.outer_joins || block.hints.are_given || block.has_locks() {
+        if block.hints.are_given || block.has_locks() {
             return None;
         }
         let tables = block.sources.iter().map(|source| {

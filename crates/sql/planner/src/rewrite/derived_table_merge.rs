@@ -54,6 +54,7 @@ fn merge_derived(block: &mut QueryBlock, tree: &mut FromTree, conditions: &mut V
 fn tables_of(block: &mut QueryBlock, derived: usize, conditions: &mut Vec<Expr>) -> Option<FromTree> {
     let query = block.sources[derived].query_mut()?;
     let joinable = FlattenableQuery::of_derived(query).filter(|_| query.is_pure())?;
+    let (outer_joins, optional) = (query.block.outer_joins, query.block.optional);
     let first = block.sources.len();
     let mut read: Vec<((usize, usize), Slot)> = Vec::new();
     for (column, slot) in block.used_columns(derived) {
@@ -71,6 +72,8 @@ fn tables_of(block: &mut QueryBlock, derived: usize, conditions: &mut Vec<Expr>)
         return None;
     }
     block.sources.extend(joinable.tables);
+    block.outer_joins |= outer_joins;
+    block.optional |= optional << first;
     for source in first..block.sources.len() {
         block.optional |= (block.optional >> derived & 1) << source;
     }
