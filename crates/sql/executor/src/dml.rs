@@ -28,6 +28,7 @@ pub(crate) mod insert_source;
 pub(crate) mod not_null;
 pub(crate) mod summary;
 pub(crate) mod target;
+mod unfilled_limit;
 pub(crate) mod update;
 pub(crate) mod visibility;
 pub(crate) mod write_context;

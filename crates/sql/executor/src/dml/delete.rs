@@ -3,7 +3,7 @@
 use ilmenite_catalog::TriggerEvent::Delete;
 use ilmenite_catalog::TriggerTiming::{self, After, Before};
 use ilmenite_error::Result;
-use ilmenite_plan::{DeletePlan, NodeKind};
+use ilmenite_plan::DeletePlan;
 use ilmenite_table::{RowChange, RowOutcome};
 
 use super::batch::WriteBatch;
@@ -11,15 +11,18 @@ use super::cascade::has_cascades;
 use super::context::DmlContext;
 use super::input::{Input, InputMode, SeenRows};
 use super::target::{StoredRow, Target};
+use super::unfilled_limit::UnfilledLimit;
 use super::visibility::{is_self_joined, may_write_first};
 use crate::attempt::AttemptResult;
-use crate::basic_operators::limit_values;
 use crate::result::Row;
 use crate::row_queue::RowQueue;
 
 /// Deletes the rows of one target while the input is read, and then those of each other target.
 pub(crate) async fn run<'a>(cx: &mut DmlContext<'a>, plan: &'a DeletePlan) -> Result<AttemptResult> {
-    let mut seen = SeenRows::new(&plan.targets, &plan.rows, cx.env());
+    // A row that the cascade of an earlier row has deleted does not count towards LIMIT.
+    let may_skip = has_cascades(&plan.targets[0].table.info);
+    let limit = UnfilledLimit::of(cx, &plan.rows, &plan.targets)?.filter(|_| may_skip);
+    let mut seen = SeenRows::new(&plan.targets, &plan.rows, limit.is_some(), cx.env());
     let (first, mode) = match plan.leading_target {
         _ if !cx.observes_writes => (0, InputMode::unobserved(cx, seen.may_repeat())?),
         Some(at) if may_write_first(&plan.targets, at) && !is_self_joined(&plan.rows, &plan.targets[at]) => (
@@ -57,8 +60,11 @@ pub(crate) async fn run<'a>(cx: &mut DmlContext<'a>, plan: &'a DeletePlan) -> Re
         deleter.flush(cx).await?;
     }
     drop(input);
-    if deleter.deleted < read && has_cascades(&plan.targets[first].table.info) {
-        Box::pin(deleter.fill_limit(cx, plan)).await?;
+    if let Some(mut limit) = limit.filter(|_| deleter.counted() < read) {
+        while let Some((found, _)) = Box::pin(limit.next(cx, &mut seen, deleter.counted())).await? {
+            deleter.push(cx, found).await?;
+            deleter.flush(cx).await?;
+        }
     }
     for (_, target, mut queue) in later {
         deleter = Deleter::new(cx, target, deleter.deleted);
@@ -78,6 +84,8 @@ struct Deleter<'a> {
     batch: WriteBatch<StoredRow>,
     /// The number of rows that the statement has deleted.
     deleted: u64,
+    /// The number of rows of this target that IGNORE has left in place.
+    refused: u64,
 }
 
 impl<'a> Deleter<'a> {
@@ -86,36 +94,13 @@ impl<'a> Deleter<'a> {
             batch: WriteBatch::new(cx, target.write.may_undo_cascades(&target.table)),
             target,
             deleted,
+            refused: 0,
         }
     }
 
-    /// Deletes further rows in place of those that the cascades of earlier rows deleted, which do not count
-    /// towards LIMIT. As in MySQL, they do count if the rows were sorted first.
-    async fn fill_limit(&mut self, cx: &mut DmlContext<'a>, plan: &'a DeletePlan) -> Result<()> {
-        let (NodeKind::Limit { input, limit }, [target]) = (&plan.rows.kind, &plan.targets[..]) else {
-            return Ok(());
-        };
-        // Reading again would repeat the warnings of skipped rows, and the effects of conditions.
-        if matches!(input.kind, NodeKind::Sort { .. }) || plan.ignore || cx.observes_writes {
-            return Ok(());
-        }
-        let (limit, _) = limit_values(limit, self.target.write.eval)?;
-        let (mut rows, mut deleted_before) = (Vec::new(), 0);
-        while deleted_before < self.deleted && self.deleted < limit {
-            deleted_before = self.deleted;
-            let mut input = Input::new(cx, &plan.rows, InputMode::Buffered)?;
-            while self.deleted < limit && input.next(cx, &mut rows).await? {
-                for row in rows.drain(..) {
-                    if self.deleted < limit
-                        && let Some(found) = StoredRow::of_input(&row, target)?
-                    {
-                        self.push(cx, found).await?;
-                        self.flush(cx).await?;
-                    }
-                }
-            }
-        }
-        Ok(())
+    /// Returns the number of rows that count towards LIMIT.
+    fn counted(&self) -> u64 {
+        self.deleted + self.refused
     }
 
     async fn push(&mut self, cx: &mut DmlContext<'_>, mut row: StoredRow) -> Result<()> {
@@ -136,7 +121,9 @@ impl<'a> Deleter<'a> {
         let mut outcomes = target.apply(cx, &changes, target.write.options_utc()).await?;
         for batched in &batch.rows {
             batched.resume(target.write.eval);
-            self.deleted += u64::from(target.after_delete(cx, &batched.row, outcomes.take()?).await?);
+            let outcome = outcomes.take()?;
+            self.refused += u64::from(!matches!(outcome, RowOutcome::Written | RowOutcome::Missing));
+            self.deleted += u64::from(target.after_delete(cx, &batched.row, outcome).await?);
         }
         batch.finish();
         cx.end_batch(self.deleted).await

@@ -145,25 +145,38 @@ fn meets_rows_once(targets: &[TargetTable], rows: &Node) -> bool {
     targets.len() == 1 && !joins(rows)
 }
 
-/// The target rows that a statement has already processed, if its input can repeat them.
-pub(super) struct SeenRows(Option<(AHashSet<(usize, Bytes)>, MemoryGuard)>);
+/// The target rows that a statement has already processed, if its input can repeat them or may be read again.
+pub(super) struct SeenRows {
+    keys: Option<(AHashSet<(usize, Bytes)>, MemoryGuard)>,
+    may_repeat: bool,
+}
 
 impl SeenRows {
     /// The memory overhead of one row in bytes, excluding its key.
     const ROW_BYTES: usize = 64;
 
-    pub(super) fn new(targets: &[TargetTable], rows: &Node, env: &StatementEnv<'_>) -> Self {
+    pub(super) fn new(
+        targets: &[TargetTable],
+        rows: &Node,
+        may_reread: bool,
+        env: &StatementEnv<'_>,
+    ) -> Self {
         let may_repeat = !meets_rows_once(targets, rows);
-        SeenRows(may_repeat.then(|| (AHashSet::new(), MemoryGuard::of(env.statement))))
+        let keys = (may_repeat || may_reread).then(|| (AHashSet::new(), MemoryGuard::of(env.statement)));
+        SeenRows { keys, may_repeat }
     }
 
     pub(super) fn may_repeat(&self) -> bool {
-        self.0.is_some()
+        self.may_repeat
+    }
+
+    pub(super) fn len(&self) -> u64 {
+        self.keys.as_ref().map_or(0, |(keys, _)| keys.len() as u64)
     }
 
     /// Returns whether this is the first occurrence of the record key within `group`.
     pub(super) fn is_new(&mut self, group: usize, key: &[u8]) -> Result<bool> {
-        let Some((keys, memory)) = &mut self.0 else {
+        let Some((keys, memory)) = &mut self.keys else {
             return Ok(true);
         };
         // Copy the key, because it is a slice that would keep a batch of rows in memory.

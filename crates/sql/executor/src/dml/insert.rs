@@ -325,7 +325,11 @@ impl<'a> Inserter<'a> {
     async fn settle(&mut self, cx: &mut DmlContext<'_>, row: &NewRow, outcome: RowOutcome) -> Result<()> {
         let is_generated = row.wanted_ids.is_some();
         self.summary.records += 1;
-        self.summary.last_id = row.id;
+        // A negative value is reported in two's complement.
+        self.summary.last_id = match self.target.table.auto_increment.map(|at| &row.values[at]) {
+            Some(Datum::Int(negative @ ..0)) => Some(*negative as u64),
+            _ => row.id,
+        };
         if !matches!(outcome, RowOutcome::Written) {
             if is_generated {
                 // A skipped row of a batch may have been tried with a later value.

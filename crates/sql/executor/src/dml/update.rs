@@ -16,6 +16,7 @@ use super::batch::WriteBatch;
 use super::context::DmlContext;
 use super::input::{Input, InputMode, SeenRows};
 use super::target::{StoredRow, Target};
+use super::unfilled_limit::UnfilledLimit;
 use super::visibility::{is_self_joined, may_write_first, moves_rows, rereads_table, scans_of_target};
 use crate::attempt::AttemptResult;
 use crate::result::Row;
@@ -23,7 +24,10 @@ use crate::row_queue::RowQueue;
 use crate::runtime::row_bytes;
 
 pub(crate) async fn run<'a>(cx: &mut DmlContext<'a>, plan: &'a UpdatePlan) -> Result<AttemptResult> {
-    let mut seen = SeenRows::new(&plan.targets, &plan.rows, cx.env());
+    // A row that IGNORE skips for a check does not count towards LIMIT, unless MySQL would select all rows first.
+    let may_skip = plan.ignore && !plan.is_ordered && !changes_key(plan, 0);
+    let limit = UnfilledLimit::of(cx, &plan.rows, &plan.targets)?.filter(|_| may_skip);
+    let mut seen = SeenRows::new(&plan.targets, &plan.rows, limit.is_some(), cx.env());
     let (immediate, mode) = write_order(cx, plan, seen.may_repeat())?;
     cx.reads_committed = mode == InputMode::Committed;
     let mut updaters = Vec::with_capacity(plan.targets.len());
@@ -62,7 +66,11 @@ pub(crate) async fn run<'a>(cx: &mut DmlContext<'a>, plan: &'a UpdatePlan) -> Re
             None => computed?,
         }
     }
-    drop((input, seen));
+    drop(input);
+    if let Some(limit) = limit.filter(|_| immediate.is_some() && updaters[0].skipped > 0) {
+        Box::pin(updaters[0].fill_limit(cx, limit, &mut seen)).await?;
+    }
+    drop(seen);
     let (mut matched, mut changed) = (0, 0);
     for updater in &mut updaters {
         if let Some(queue) = updater.deferred.take() {
@@ -101,14 +109,7 @@ fn write_order(
         return Ok((None, InputMode::Buffered));
     };
     let (target, table) = (&plan.targets[at], &plan.targets[at].table.info);
-    let is_assigned = |column| {
-        plan.assignments
-            .iter()
-            .any(|a| a.target == at && a.column == column)
-    };
-    let changes_key = scans_of_target(&plan.rows, target)
-        .iter()
-        .any(|scan| moves_rows(scan, is_assigned));
+    let changes_key = changes_key(plan, at);
     Ok(
         if plan.is_multi_table && (changes_key || is_self_joined(&plan.rows, target)) {
             (None, InputMode::Buffered)
@@ -125,6 +126,17 @@ fn write_order(
     )
 }
 
+/// Returns whether the statement may move the rows of target `at` within the key by which it reads them.
+fn changes_key(plan: &UpdatePlan, at: usize) -> bool {
+    let is_assigned = |column| {
+        plan.assignments
+            .iter()
+            .any(|a| a.target == at && a.column == column)
+    };
+    let scans = scans_of_target(&plan.rows, &plan.targets[at]);
+    scans.iter().any(|scan| moves_rows(scan, is_assigned))
+}
+
 /// The state of an UPDATE for one of its targets.
 struct Updater<'a> {
     target: Target<'a>,
@@ -137,6 +149,8 @@ struct Updater<'a> {
     batch: WriteBatch<(RowUpdate, Handle)>,
     matched: u64,
     changed: u64,
+    /// The number of matched rows that IGNORE has skipped for a CHECK constraint or a view's check option.
+    skipped: u64,
 }
 
 impl<'a> Updater<'a> {
@@ -158,6 +172,7 @@ impl<'a> Updater<'a> {
             target,
             matched: 0,
             changed: 0,
+            skipped: 0,
         })
     }
 
@@ -181,6 +196,7 @@ impl<'a> Updater<'a> {
             .compute(cx, &mut self.target, &mut update, input)
             .await?
         {
+            self.skipped += 1;
             return Ok(());
         }
         let Some(queue) = &mut self.deferred else {
@@ -188,6 +204,25 @@ impl<'a> Updater<'a> {
         };
         update.new.push(Datum::UInt(self.target.write.eval.row_number()));
         queue.push(update.found.appended_to(update.new))
+    }
+
+    /// Updates further rows in place of the skipped ones.
+    async fn fill_limit(
+        &mut self,
+        cx: &mut DmlContext<'a>,
+        mut limit: UnfilledLimit<'a>,
+        seen: &mut SeenRows,
+    ) -> Result<()> {
+        while let Some((found, mut row)) = limit.next(cx, seen, self.matched - self.skipped).await? {
+            self.target
+                .write
+                .eval
+                .row_number
+                .store(self.matched + 1, Ordering::Relaxed);
+            let computed = self.compute(cx, found, &mut row).await;
+            self.flush(cx, computed).await?;
+        }
+        Ok(())
     }
 
     async fn write_deferred(&mut self, cx: &mut DmlContext<'_>, mut queue: Box<RowQueue<'_>>) -> Result<()> {
@@ -227,6 +262,10 @@ impl<'a> Updater<'a> {
                 return Err(Error::not_supported_yet(
                     "updating a row that the same statement has already moved to another key",
                 ));
+            }
+            Validation::Skipped if !cx.runs_programs() => {
+                self.skipped += 1;
+                return Ok(());
             }
             // The row's triggers may have written.
             _ if cx.runs_programs() => return cx.end_batch(self.matched).await,

@@ -13,7 +13,7 @@ use ilmenite_plan::{
 
 use super::assignment::{add_on_update, value_or_default};
 use super::check_option::{checks_of_update, refuse_rejoining};
-use super::row_order::{expose_changing_conditions, leading_target};
+use super::row_order::{expose_changing_conditions, leading_target, order_deletions};
 use crate::binder::query::ordinal;
 use crate::binder::{Binder, Clause};
 use crate::condition::split_where;
@@ -115,8 +115,17 @@ fn finish_write(
     mut binder: Binder<'_>,
     action: Action,
     select: BoundSelect,
-    limit: Option<Limit>,
+    mut limit: Option<Limit>,
 ) -> Result<LogicalPlan> {
+    let ignores = match &action {
+        Action::Update(update) => update.ignore,
+        Action::Delete(delete) => delete.ignore,
+        _ => false,
+    };
+    if let Some(limit) = limit.as_mut().filter(|_| ignores) {
+        // Skipped rows may not count, so the scan must be able to read beyond the limit.
+        limit.varies = true;
+    }
     let query = LogicalQuery::new(
         binder.close_block()?.bound,
         LogicalBody::Select(select),
@@ -289,7 +298,10 @@ pub(in crate::binder) fn bind_delete(mut binder: Binder<'_>, delete: &Delete) ->
     let sources = sources
         .into_iter()
         .map(|source| binder.deleted_source(level, source));
-    let sources: Vec<usize> = sources.collect::<Result<_>>()?;
+    let mut sources: Vec<usize> = sources.collect::<Result<_>>()?;
+    if sources.len() > 1 {
+        order_deletions(&binder.blocks[level], &tree, &mut sources);
+    }
     let mut targets = Vec::with_capacity(sources.len());
     for source in &sources {
         targets.push(make_target(&mut binder, level, *source)?);
