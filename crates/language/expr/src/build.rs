@@ -187,7 +187,7 @@ impl<'a> ExprBuilder<'a> {
             Ast::Exists { negated, query } => {
                 self.subquery(None, query, SubqueryUse::Exists { negated: *negated })
             }
-            Ast::Subquery(query) => self.subquery(None, query, SubqueryUse::Scalar),
+            Ast::Subquery(query) => self.value_of_query(query),
             Ast::Case {
                 operand,
                 branches,

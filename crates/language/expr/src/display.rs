@@ -23,7 +23,7 @@ impl fmt::Display for Expr {
             Op::SystemVariable { name, global: true } => write!(f, "@@global.{name}"),
             Op::SystemVariable { name, .. } => write!(f, "@@{name}"),
             Op::And => infix(args, "and", f),
-            Op::Or => infix(args, "or", f),
+            Op::Or | Op::HashedOr(_) => infix(args, "or", f),
             Op::Xor => infix(args, "xor", f),
             Op::Not => write!(f, "not({})", args[0]),
             Op::IsNull { negated } => {

@@ -28,10 +28,22 @@ impl Expr {
         if let Datum::Decimal(d) = &value
             && i32::from(d.scale()) != self.ty.decimal
             && self.ty.tp == TypeCode::NewDecimal
+            && !self.shows_own_digits()
         {
             return Ok(Datum::Decimal(value::round_decimal(d, self.ty.decimal)));
         }
         Ok(value)
+    }
+
+    /// Returns whether this is the value of a changing user variable, whose type is only an upper bound.
+    fn shows_own_digits(&self) -> bool {
+        match self.op {
+            Op::UserVariable { assigned: true, .. } | Op::Assign(_) => {
+                self.ty.decimal == types::MAX_DECIMAL_SCALE
+            }
+            Op::Selected(_) => self.args[0].shows_own_digits(),
+            _ => false,
+        }
     }
 
     /// Evaluates the expression, borrowing the value if it is a column, parameter or constant. A decimal may
@@ -63,6 +75,7 @@ impl Expr {
             }
             Op::And
             | Op::Or
+            | Op::HashedOr(_)
             | Op::Xor
             | Op::Not
             | Op::IsNull { .. }

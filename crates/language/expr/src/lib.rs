@@ -32,12 +32,14 @@ mod display;
 mod equal;
 mod eval;
 mod func;
+mod hashed_lists;
 mod json_elements;
 mod json_table;
 mod json_value;
 mod node;
 mod nullability;
 mod options;
+mod parameter_types;
 mod scope;
 mod sort_order;
 mod stored_function;
@@ -58,14 +60,17 @@ pub use json_elements::RequiredElements;
 pub use json_table::JsonTable;
 pub use node::{Coercibility, Expr, Op, SubqueryUse};
 pub use options::BuildOptions;
+pub use parameter_types::ParameterTypes;
 pub use scope::{BoundSubquery, ColumnName, NoColumns, Scope};
 pub use sort_order::SortOrder;
 pub use text_form::TextForm;
-pub use typing::assignment::assigned;
+pub use typing::assignment::{assigned, checked};
 pub use typing::cast::coerced;
 pub use typing::collation::common_type;
 pub use typing::compare::comparison;
-pub use window::{Frame, FrameBound, UNNAMED_WINDOW, WindowCall, WindowFunction, frame_rows};
+pub use window::{
+    Frame, FrameBound, UNNAMED_WINDOW, WindowCall, WindowFunction, frame_rows, is_frame_offset,
+};
 
 // The kernel items that callers need in order to evaluate expressions and to use their results.
 pub use ilmenite_kernel::arith::{ArithOp, NumberKind};

@@ -120,6 +120,8 @@ pub enum Op {
     },
     And,
     Or,
+    /// An OR in a filter that evaluates only the operands that can be true for the row. It is never UNKNOWN.
+    HashedOr(Arc<crate::hashed_lists::BranchIndex>),
     Xor,
     Not,
     IsNull {
@@ -490,6 +492,7 @@ impl Expr {
                 op,
                 Op::And
                     | Op::Or
+                    | Op::HashedOr(_)
                     | Op::Xor
                     | Op::Not
                     | Op::IsNull { .. }

@@ -66,6 +66,7 @@ impl Expr {
             Op::Subquery { usage, .. } => matches!(usage, SubqueryUse::Exists { .. }),
             Op::And
             | Op::Or
+            | Op::HashedOr(_)
             | Op::Xor
             | Op::Not
             | Op::CompareInt(_)

@@ -138,8 +138,8 @@ pub trait Scope {
         (types::string(types::MAX_TEXT, types::DEFAULT_COLLATION), false)
     }
 
-    /// Records that the statement assigns a value of the given type to a user variable (`@name := …`).
-    fn assign_variable(&mut self, _name: &str, _ty: &FieldType) -> Result<()> {
+    /// Records that the statement assigns to a user variable (`@name := …`).
+    fn assign_variable(&mut self, _name: &str) -> Result<()> {
         Err(Error::not_supported_yet(
             "assignment to a user variable in this context",
         ))

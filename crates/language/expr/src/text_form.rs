@@ -10,6 +10,8 @@ pub enum TextForm {
     /// A non-negative BIGINT, or not a number at all.
     #[default]
     Plain,
+    /// A date with a time of day. As a number, it is like `Plain`.
+    DateTime,
     /// An integer that only BIGINT UNSIGNED holds.
     Unsigned,
     /// Another number that a DECIMAL holds. As in MySQL, this includes negative integers.
@@ -35,6 +37,8 @@ impl TextForm {
         let digits = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
         match (digits, text.get(digits)) {
             (19.., _) | (_, Some(b'.' | b'e' | b'E')) | (0, Some(b'-' | b'+' | ..=b' ')) => {}
+            (14, None) => return TextForm::DateTime,
+            (1..=4, Some(b'-' | b'/')) if has_time_of_day(&text[digits..]) => return TextForm::DateTime,
             _ => return TextForm::Plain,
         }
         let (number, len) = value::double_prefix(text);
@@ -47,4 +51,19 @@ impl TextForm {
             Err(_) => TextForm::Double,
         }
     }
+}
+
+/// Returns whether the part of a date after its year, such as `-01-31 12:00`, continues after the day.
+fn has_time_of_day(mut rest: &[u8]) -> bool {
+    for _ in ["month", "day"] {
+        let [b'-' | b'/', field @ ..] = rest else {
+            return false;
+        };
+        rest = &field[field
+            .iter()
+            .take(2)
+            .take_while(|byte| byte.is_ascii_digit())
+            .count()..];
+    }
+    matches!(rest, [b' ' | b'T', ..])
 }

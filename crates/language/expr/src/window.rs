@@ -81,6 +81,8 @@ pub enum FrameBound {
     Value {
         value: Expr,
         limit: Expr,
+        /// The offset, which is checked at execution time if it is a parameter.
+        offset: Box<Expr>,
         comparer: Comparer,
         descending: bool,
         /// Whether the RANGE offset is subtracted from the current row's ORDER BY key, so that `limit` is
@@ -170,6 +172,18 @@ pub fn frame_rows(value: &Datum) -> Result<usize> {
     whole_number(value).ok_or_else(|| Error::window_frame_illegal(UNNAMED_WINDOW))
 }
 
+/// Returns whether a value can be the offset of a RANGE bound, which must be neither NULL nor negative.
+pub fn is_frame_offset(value: &Datum) -> bool {
+    match value {
+        Datum::Null => false,
+        Datum::Int(n) => *n >= 0,
+        Datum::Double(n) => *n >= 0.0,
+        Datum::Decimal(n) => !n.is_negative(),
+        Datum::Bytes(text) => !text.starts_with(b"-"),
+        _ => true,
+    }
+}
+
 /// The name that error messages use for an unnamed window.
 pub const UNNAMED_WINDOW: &str = "<unnamed window>";
 
@@ -177,6 +191,8 @@ fn whole_number(value: &Datum) -> Option<usize> {
     match value {
         Datum::Int(n) => usize::try_from(*n).ok(),
         Datum::UInt(n) => usize::try_from(*n).ok(),
+        // Some drivers send numeric parameters as strings.
+        Datum::Bytes(text) => std::str::from_utf8(text).ok()?.parse().ok(),
         _ => None,
     }
 }

@@ -67,6 +67,23 @@ pub enum CastTarget {
     Duration {
         fsp: u8,
     },
+    /// A parameter's text as the DATETIME with which a date is compared, or NULL if it is invalid. Zero fields are
+    /// valid in every SQL mode. With `any_day`, so is a day that its month lacks, such as February 31.
+    ComparedTime {
+        any_day: bool,
+    },
+    /// A constant that is compared with the temporal column `column`, and is no valid `kind` of value.
+    /// The value is unchanged, but
+    /// raises a warning, which fails a strict write.
+    InvalidTime {
+        kind: &'static str,
+        column: Box<str>,
+    },
+    /// The unchanged value, with the warning that storing it in a column of this name and type would raise.
+    Checked {
+        name: String,
+        ty: Box<FieldType>,
+    },
     Year,
     /// The value that a YEAR column would store, with two-digit years expanded. An out-of-range number is
     /// unchanged.
@@ -104,7 +121,9 @@ impl CastTarget {
             CastTarget::Decimal { precision, scale } => format!("DECIMAL({precision},{scale})"),
             CastTarget::Char { length, .. } => with("CHAR", *length),
             CastTarget::Text { .. } | CastTarget::Escaped => "CHAR".into(),
-            CastTarget::Column { ty, .. } => CastTarget::for_type(ty).name(),
+            CastTarget::Column { ty, .. } | CastTarget::Checked { ty, .. } => CastTarget::for_type(ty).name(),
+            CastTarget::ComparedTime { .. } => "DATETIME(6)".into(),
+            CastTarget::InvalidTime { kind, .. } => kind.to_uppercase(),
             CastTarget::Binary { length } => with("BINARY", *length),
             CastTarget::Time {
                 kind: TimeKind::Date, ..
@@ -220,24 +239,31 @@ pub fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalContext)
             Some(duration) => Datum::Duration(duration.round_to_fsp(*fsp)),
             None => Datum::Null,
         },
-        CastTarget::Year => {
-            let number = match x {
-                Datum::Time(_) | Datum::Duration(_) => year_of(x, ctx)?,
-                other => value::to_i64(other, ctx)?,
-            };
-            match year(number, matches!(x, Datum::Bytes(_))) {
-                Some(year) => Datum::Int(year),
-                None => {
-                    ctx.lossy(Error::truncated_wrong_value("YEAR", show(x)))?;
-                    Datum::Null
-                }
-            }
+        CastTarget::ComparedTime { any_day } => {
+            let mut flags = value::reading_flags(ctx.sql_mode);
+            flags.invalid_dates |= any_day;
+            value::to_time_of(x, TimeKind::DateTime, 6, flags, ctx)?.map_or(Datum::Null, Datum::Time)
         }
+        CastTarget::InvalidTime { kind, column } => {
+            ctx.lossy(Error::incorrect_time_for_column(kind, show(x), column, 1))?;
+            x.clone()
+        }
+        CastTarget::Checked { name, ty } => {
+            if let Err(error) = convert_for_column(x.clone(), from, ty, name, &as_write(ctx)) {
+                ctx.warn(error);
+            }
+            x.clone()
+        }
+        CastTarget::Year => to_year(x, ctx)?,
         CastTarget::FullYear => {
             let number = match x {
                 Datum::Time(_) | Datum::Duration(_) => year_of(x, ctx)?,
                 // Parse the string as a floating-point number, so that '1e1' is the year 2010.
-                Datum::Bytes(_) => value::to_f64(x, ctx)?.round() as i64,
+                // Text after a valid year is ignored, as on assignment.
+                Datum::Bytes(text) => match value::double_prefix(text) {
+                    (number, 1..) if year(number.round() as i64, true).is_some() => number.round() as i64,
+                    _ => value::to_f64(x, ctx)?.round() as i64,
+                },
                 // In a cast to YEAR, floating-point values are truncated, as on assignment, whereas decimals
                 // are rounded. A value above the maximum year, 2155, is rounded up so that it stays out of
                 // range.
@@ -282,18 +308,44 @@ fn to_binary(text: Bytes, length: Option<usize>, ctx: &EvalContext) -> Result<Da
     })
 }
 
+fn to_year(x: &Datum, ctx: &EvalContext) -> Result<Datum> {
+    let number = match x {
+        Datum::Time(_) | Datum::Duration(_) => year_of(x, ctx)?,
+        Datum::Bytes(text)
+            if !matches!(
+                text.trim_ascii_start(),
+                [b'0'..=b'9', ..] | [b'+', b'0'..=b'9', ..]
+            ) =>
+        {
+            ctx.warn(Error::wrong_value("YEAR", show(x)));
+            return Ok(Datum::Null);
+        }
+        other => value::to_i64(other, ctx)?,
+    };
+    match year(number, matches!(x, Datum::Bytes(_))) {
+        Some(year) => Ok(Datum::Int(year)),
+        None => ctx
+            .lossy(Error::truncated_wrong_value("YEAR", show(x)))
+            .map(|()| Datum::Null),
+    }
+}
+
+/// Returns a context with the settings of `ctx`, in which a conversion fails as it would in a write.
+fn as_write(ctx: &EvalContext) -> EvalContext {
+    EvalContext::new(StatementFacts {
+        writes: true,
+        sql_mode: ctx.sql_mode,
+        time_zone: ctx.time_zone.clone(),
+        ..StatementFacts::default()
+    })
+}
+
 fn to_column(x: &Datum, from: &FieldType, ty: &FieldType, name: &str, ctx: &EvalContext) -> Result<Datum> {
     let before = ctx.warnings.count();
     let stored = convert_for_column(x.clone(), from, ty, name, ctx)?;
     if ctx.warnings.count() > before && ctx.sql_mode.is_strict() && !ctx.ignores() {
         // Repeat the conversion as a write, which turns its warning into an error.
-        let writing = EvalContext::new(StatementFacts {
-            writes: true,
-            sql_mode: ctx.sql_mode,
-            time_zone: ctx.time_zone.clone(),
-            ..StatementFacts::default()
-        });
-        convert_for_column(x.clone(), from, ty, name, &writing)?;
+        convert_for_column(x.clone(), from, ty, name, &as_write(ctx))?;
     }
     Ok(stored)
 }

@@ -13,7 +13,7 @@ use ilmenite_parser::{ParsedStatement, Statement, Statements};
 use ilmenite_plan::ResultColumn;
 use ilmenite_session::statement::{self, PreparedPlan, describe};
 use ilmenite_session::{NodeServices, SessionContext};
-use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
+use ilmenite_types::{Collation, Datum};
 
 use crate::dispatch::StatementWork;
 use crate::session::Session;
@@ -146,13 +146,13 @@ impl Session {
             // Describing the result columns takes metadata locks on the statement's tables. Record the SQL text,
             // so that it can be shown if those locks block a schema change.
             self.ctx.txn.set_statement(parsed.text.clone());
-            let columns = match &parsed.statement {
+            let (columns, types) = match &parsed.statement {
                 Statement::Query(query) => describe(&mut self.ctx, query).await?,
-                _ => Arc::default(),
+                _ => Default::default(),
             };
-            let mut param_type = FieldType::new(TypeCode::VarString);
-            param_type.flen = 0;
-            let params = vec![ResultColumn::computed("?", param_type); parsed.params];
+            let params = (0..parsed.params)
+                .map(|at| ResultColumn::computed("?", types.announced(at)))
+                .collect();
             self.prepared.last_id = self.prepared.last_id.wrapping_add(1).max(1);
             let id = self.prepared.last_id;
             self.prepared.by_id.insert(id, Some(Box::new(prepared)));

@@ -14,6 +14,7 @@ mod defaults;
 mod destructive;
 mod distributed_analyze;
 mod dropped_values;
+mod early_end;
 mod empty_triggers;
 mod estimates;
 mod execution_methods;

@@ -4,9 +4,12 @@
 //! memory. Rows of any other group are spilled to partitions by the hash of their key, and each partition is
 //! aggregated afterwards. The `distinct` module spills the value sets of DISTINCT aggregates.
 //!
+//! If the input is sorted by grouping keys, `sorted_input` runs one such pass for each of their values.
+//!
 //! If the aggregation is pushed down, its input consists of the coprocessor's partial groups instead of rows.
 
 mod distinct;
+mod sorted_input;
 
 use std::hash::{BuildHasher, Hasher};
 
@@ -50,6 +53,7 @@ pub(crate) struct AggregateExecutor<'p> {
     /// The spilled partitions that remain to be aggregated, each with its repartitioning depth.
     aside: Vec<(SpillReader, u32)>,
     started: bool,
+    sorted: Option<Box<sorted_input::SortedInput<'p>>>,
 }
 
 /// The state of one aggregation pass, over either the operator's input or one spilled partition.
@@ -83,6 +87,7 @@ impl<'p> AggregateExecutor<'p> {
             memory: None,
             aside: Vec::new(),
             started: false,
+            sorted: None,
         }
     }
 
@@ -342,7 +347,12 @@ impl Executor for AggregateExecutor<'_> {
         out.clear();
         if !self.started {
             self.started = true;
-            self.first_round(rt).await?;
+            match self.node.sorted_by.is_empty() {
+                true => self.first_round(rt).await?,
+                false => {
+                    self.sorted = Some(Box::new(sorted_input::SortedInput::new(build(&self.node.input)?)))
+                }
+            }
         }
         loop {
             rt.env.statement.turn().await?;
@@ -361,7 +371,7 @@ impl Executor for AggregateExecutor<'_> {
             if !out.is_empty() {
                 return Ok(true);
             }
-            if !self.next_round(rt).await? {
+            if !self.next_round(rt).await? && !self.next_sorted_round(rt).await? {
                 return Ok(false);
             }
         }

@@ -146,7 +146,7 @@ async fn spill(rows: &mut Vec<Row>, keys: &[SortKey], rt: &Runtime<'_>) -> Resul
     writer.finish()
 }
 
-fn compare(a: &Row, b: &Row, keys: &[SortKey], eval: &EvalContext) -> Result<Ordering> {
+pub(crate) fn compare(a: &Row, b: &Row, keys: &[SortKey], eval: &EvalContext) -> Result<Ordering> {
     for key in keys {
         let order = key.comparer.sort_order(&a[key.slot], &b[key.slot], eval)?;
         if order.is_ne() {

@@ -6,10 +6,10 @@ use std::cmp::Ordering;
 use std::collections::VecDeque;
 
 use ilmenite_boxed_async::boxed_async;
-use ilmenite_error::Result;
+use ilmenite_error::{Error, Result};
 use ilmenite_expr::{
-    AggregateCall, AggregateKind, AggregateState, Comparer, EvalContext, FrameBound, WindowCall,
-    WindowFunction, frame_rows,
+    AggregateCall, AggregateKind, AggregateState, Comparer, EvalContext, FrameBound, Op, UNNAMED_WINDOW,
+    WindowCall, WindowFunction, frame_rows, is_frame_offset,
 };
 use ilmenite_plan::{SortKey, Window};
 use ilmenite_types::Datum;
@@ -348,6 +348,7 @@ async fn first_not(
     let FrameBound::Value {
         value,
         limit,
+        offset,
         comparer,
         descending,
         is_below,
@@ -355,6 +356,9 @@ async fn first_not(
     else {
         return Ok(from);
     };
+    if matches!(offset.op, Op::Param(_)) && !is_frame_offset(&*offset.eval_ref(&[], &rt.eval)?) {
+        return Err(Error::window_frame_illegal(UNNAMED_WINDOW));
+    }
     let limit = limit.eval(rows.row(at)?, &rt.eval)?;
     let is_current_null = value.eval(rows.row(at)?, &rt.eval)? == Datum::Null;
     // Computing the frame bound gave NULL for a non-NULL row, so it overflowed the date range. All values are

@@ -216,7 +216,7 @@ pub(crate) fn used_key(scan: &TableScan) -> UsedKey<'_> {
         .branches
         .iter()
         .map(Vec::len)
-        .chain(scan.skip.map(|skip| skip.columns));
+        .chain(scan.skip.as_ref().map(|skip| skip.columns));
     let bounded = lengths.fold(scan.path.bounds().len(), usize::max);
     if bounded > 0 {
         parts.extend(

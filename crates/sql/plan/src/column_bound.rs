@@ -6,7 +6,7 @@ use ilmenite_types::{Datum, FieldType, TypeCode};
 
 /// The restrictions on one key column, as an AND of ORs. The value must be in at least one interval of every
 /// list in `all`.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct ColumnBound {
     /// The column's position in `TableInfo::columns`.
     pub column: usize,
@@ -14,7 +14,7 @@ pub struct ColumnBound {
 }
 
 /// A set of column values, defined by expressions that do not reference the column's own table.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub enum Interval {
     Point {
         value: Box<Expr>,
@@ -48,7 +48,7 @@ pub enum Interval {
     Cells(Box<SpatialSearch>),
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct IntervalEndpoint {
     pub value: Expr,
     pub comparer: Comparer,

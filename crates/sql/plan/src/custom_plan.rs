@@ -35,7 +35,7 @@ impl PlannedStatement {
                 .fold(step.rows_read, f64::min);
             tables += scan.len() as f64;
         });
-        rows > WORTH_PLANNING_ROWS * tables
+        self.needs_values || rows > WORTH_PLANNING_ROWS * tables
     }
 }
 

@@ -67,7 +67,10 @@ fn effects_in_branches(expr: &Expr, is_branch: bool, into: &mut Vec<SubqueryId>)
     {
         into.push(*id);
     }
-    let chooses = matches!(expr.op, Op::Case | Op::Coalesce | Op::And | Op::Or);
+    let chooses = matches!(
+        expr.op,
+        Op::Case | Op::Coalesce | Op::And | Op::Or | Op::HashedOr(_)
+    );
     for (at, arg) in expr.args.iter().enumerate() {
         effects_in_branches(arg, is_branch || (chooses && at > 0), into);
     }

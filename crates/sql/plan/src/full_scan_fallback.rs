@@ -84,6 +84,7 @@ impl TableScan {
             scan_rows: rows,
             table_rows: Some(rows),
             statistics: None,
+            forecast: Default::default(),
             notes: None,
         })
     }

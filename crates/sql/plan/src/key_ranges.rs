@@ -150,6 +150,18 @@ impl KeyBuilder {
         Ok(&key[..len])
     }
 
+    /// Returns the ranges of the keys that start with `group`, and whose column `at` is within `bound`. `group` is
+    /// a `beginning` of `at` columns.
+    pub fn ranges_in_group(
+        &self,
+        (group, at): (&[u8], usize),
+        bound: &ColumnBound,
+        ctx: &EvalContext,
+    ) -> Result<Vec<BytesRange>> {
+        let spans = self.spans(bound, &self.columns[at], &[], ctx)?;
+        Ok(spans.into_iter().map(|span| whole(group, span)).collect())
+    }
+
     /// Returns the range that covers the whole table or index.
     pub fn everything(&self) -> BytesRange {
         BytesRange {

@@ -38,6 +38,7 @@ mod explain;
 pub mod expr_analysis;
 mod expr_format;
 mod full_scan_fallback;
+mod index_probes;
 mod key_ranges;
 mod lock_mode;
 mod node;
@@ -60,6 +61,7 @@ pub use dml::{
 pub use explain::{ExplainRow, explain};
 pub use expr_analysis::EvalRequirements;
 pub use expr_format::expr_text;
+pub use index_probes::{IndexProbe, ProbedRange};
 pub use key_ranges::{BytesRange, KeyBuilder, handle_behind, has_unsigned_handle};
 pub use lock_mode::{LockMode, LockWait};
 pub use node::*;

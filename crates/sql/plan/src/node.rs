@@ -13,7 +13,7 @@ use ilmenite_types::{Datum, FieldType};
 use crate::table::VirtualTable;
 pub use fulltext::{FulltextScan, FulltextSearch, SearchDriver};
 pub use nearest::{NearestSearch, SearchScope};
-pub use scan::{AccessPath, ScanNotes, SkipScanSpec, TableScan};
+pub use scan::{AccessPath, EarlyEnd, ScanForecast, ScanNotes, SkipScanSpec, TableScan};
 
 /// One column of a result set, with all the metadata of a column definition in the MySQL protocol.
 #[derive(Debug, Clone, PartialEq)]
@@ -320,8 +320,8 @@ pub struct Limit {
     pub offset: Option<Expr>,
     /// The sum of the offset and the count, if it is known at planning time.
     pub known_rows: Option<u64>,
-    /// Whether `known_rows` holds only for the current execution, because the limit has parameters and the
-    /// plan is cached.
+    /// Whether more than `known_rows` may be read, for example because the limit has parameters and the plan is
+    /// cached.
     pub varies: bool,
 }
 
@@ -360,7 +360,8 @@ pub fn limit_number(value: &Datum) -> Result<u64> {
     match value {
         Datum::Int(n) => u64::try_from(*n).map_err(|_| Error::wrong_arguments("LIMIT")),
         Datum::UInt(n) => Ok(*n),
-        // Some drivers send numeric parameters as strings.
+        // Some drivers send numeric parameters as doubles or as strings.
+        Datum::Double(n) if *n >= 0.0 && n.fract() == 0.0 => Ok(*n as u64),
         Datum::Bytes(text) => std::str::from_utf8(text)
             .ok()
             .and_then(|text| text.trim().parse().ok())
@@ -491,6 +492,9 @@ pub struct Aggregate {
     /// The expressions that are neither grouped nor aggregated. Each takes its value from the first row of
     /// the group.
     pub firsts: Vec<Expr>,
+    /// The grouping keys by which the input is sorted. If there are any, each group is returned as soon as their
+    /// values change, so that a LIMIT can end the input.
+    pub sorted_by: Vec<SortKey>,
     /// A table scan that returns the same rows as the index scans of `input`, in another order. It runs only
     /// if the whole aggregation is pushed down into it. See [`AggregatePushdown`](crate::AggregatePushdown).
     pub fallback_scan: Option<Arc<TableScan>>,

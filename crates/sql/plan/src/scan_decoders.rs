@@ -91,9 +91,8 @@ impl ScanDecoders {
         row: &[Datum],
         eval: &EvalContext,
     ) -> Result<Vec<BytesRange>> {
-        let ranges = self.keys.ranges(bounds, row, eval)?;
         if self.branches.is_empty() {
-            return Ok(ranges);
+            return self.keys.ranges(bounds, row, eval);
         }
         let span = |BytesRange { start, end, .. }| Span {
             start,
@@ -110,8 +109,22 @@ impl ScanDecoders {
         let of_branches: Result<Vec<_>> = of_branches.collect();
         eval.warnings.back_to(&warnings);
         let Ok(of_branches) = of_branches else {
-            return Ok(ranges);
+            return self.keys.ranges(bounds, row, eval);
         };
+        // A list of keys implies `bounds`, whose own ranges would combine the values of all keys.
+        let are_keys = self.bound_subqueries.is_empty()
+            && self
+                .branches
+                .iter()
+                .all(|branch| branch.len() == self.branches[0].len().max(bounds.len()))
+            && of_branches.iter().flatten().all(|range| range.point);
+        if are_keys {
+            let mut keys = Vec::from_iter(of_branches.into_iter().flatten());
+            keys.sort_unstable_by(|a, b| a.start.cmp(&b.start));
+            keys.dedup();
+            return Ok(keys);
+        }
+        let ranges = self.keys.ranges(bounds, row, eval)?;
         let mut allowed = Vec::from_iter(of_branches.into_iter().flatten().map(span));
         allowed.sort_unstable_by(|a, b| a.start.cmp(&b.start));
         let both = intersect(&Vec::from_iter(ranges.into_iter().map(span)), &merge(allowed));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ilmenite_error::Error;
-use ilmenite_expr::{Comparer, Expr, Op, StoredFunctionCall};
+use ilmenite_expr::{Comparer, Expr, Op, ParameterTypes, StoredFunctionCall};
 
 use crate::dml::{DeletePlan, InsertPlan, InsertSource, UpdatePlan};
 use crate::node::{AccessPath, Node, NodeKind, QueryPlan, SubqueryPlan};
@@ -20,6 +20,10 @@ pub struct PlannedStatement {
     pub warnings: Vec<Error>,
     /// Whether any scan has `TableScan::lock` set.
     pub has_locking_reads: bool,
+    /// The types of the parameters. They are derived only if the planner's `PlanMode::describing` is set.
+    pub parameter_types: ParameterTypes,
+    /// Whether this generic plan lacks an optimization that the values of the parameters may allow.
+    pub needs_values: bool,
 }
 
 #[derive(Debug)]

@@ -249,6 +249,8 @@ struct OpenBlock {
     /// Whether this is a carrier block, which has no tables and only forwards name lookups to its parent. A
     /// carrier wraps the SELECTs of a subquery so that they share one set of outer references.
     carrier: bool,
+    /// Whether nested blocks cannot see this block's names, because they belong to a CTE that is defined outside it.
+    is_hidden: bool,
     /// The WHERE predicates of merged views, held here until they are added to a join condition or to the
     /// block's own WHERE.
     view_conditions: Vec<Expr>,

@@ -68,7 +68,7 @@ const FACTORS: usize = 64;
 
 /// Factors common conjuncts out of an OR: `(a AND b) OR (a AND c)` becomes `a AND (b OR c)`.
 fn factor_out(or: Expr, into: &mut Vec<Expr>) {
-    let branches: Vec<Vec<Expr>> = branches_of(&or);
+    let branches = borrowed_branches(&or);
     let Some((first, others)) = branches.split_first() else {
         return into.push(or);
     };
@@ -80,11 +80,11 @@ fn factor_out(or: Expr, into: &mut Vec<Expr>) {
             .iter()
             .all(|branch| branch.iter().any(|other| same_expr(part, other)))
     };
-    let common: Vec<Expr> = first.iter().filter(in_all).cloned().collect();
+    let common: Vec<Expr> = first.iter().copied().filter(in_all).cloned().collect();
     if common.is_empty() {
         return into.push(or);
     }
-    let rest = branches.into_iter().map(|mut branch| {
+    let rest = branches_of(&or).into_iter().map(|mut branch| {
         branch.retain(|part| !common.contains(part));
         branch
     });
@@ -98,18 +98,37 @@ fn factor_out(or: Expr, into: &mut Vec<Expr>) {
 
 /// Returns the conjuncts of each branch of an OR.
 pub(crate) fn branches_of(or: &Expr) -> Vec<Vec<Expr>> {
-    let mut open: Vec<&Expr> = or.args.iter().rev().collect();
-    let mut branches = Vec::new();
-    while let Some(branch) = open.pop() {
-        if matches!(branch.op, Op::Or) {
-            open.extend(branch.args.iter().rev());
-            continue;
-        }
+    let split = |branch: &Expr| {
         let mut parts = Vec::new();
         split_and(branch.clone(), &mut parts);
-        branches.push(parts);
+        parts
+    };
+    operands(or, |op| matches!(op, Op::Or))
+        .into_iter()
+        .map(split)
+        .collect()
+}
+
+/// Works like `branches_of`, but does not copy the conjuncts, and so leaves a nested OR unfactored.
+pub(crate) fn borrowed_branches(or: &Expr) -> Vec<Vec<&Expr>> {
+    let branches = operands(or, |op| matches!(op, Op::Or)).into_iter();
+    branches.map(conjuncts).collect()
+}
+
+pub(crate) fn conjuncts(condition: &Expr) -> Vec<&Expr> {
+    operands(condition, |op| matches!(op, Op::And))
+}
+
+/// Returns the operands of the nested operators at the top of `expr` that satisfy `is_junction`, in order.
+fn operands(expr: &Expr, is_junction: fn(&Op) -> bool) -> Vec<&Expr> {
+    let (mut open, mut operands) = (vec![expr], Vec::new());
+    while let Some(expr) = open.pop() {
+        match is_junction(&expr.op) {
+            true => open.extend(expr.args.iter().rev()),
+            false => operands.push(expr),
+        }
     }
-    branches
+    operands
 }
 
 pub(crate) fn either(or: &Expr, branches: impl Iterator<Item = Expr>) -> Expr {

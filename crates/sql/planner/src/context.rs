@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use ilmenite_catalog::{IndexInfo, RoutineInfo, RoutineKind};
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{BuildOptions, EvalContext, UserVariable};
+use ilmenite_expr::{BuildOptions, EvalContext, ParameterTypes, UserVariable};
 use ilmenite_plan::{
-    LockMode, Privilege, PrivilegeChecker, PrivilegeExtent, ResolvedTable, UsedVariables, VirtualTable,
-    WildcardExpansion,
+    LockMode, Privilege, PrivilegeChecker, PrivilegeExtent, ProbedRange, ResolvedTable, UsedVariables,
+    VirtualTable, WildcardExpansion,
 };
 use ilmenite_store::Timestamp;
 use ilmenite_types::FieldType;
@@ -113,8 +113,7 @@ pub struct PlanEnv<'a> {
     pub(crate) mode: PlanMode,
     /// The variables referenced by the expressions bound so far.
     pub(crate) variables: RefCell<UsedVariables>,
-    /// The user variables that the statement assigns, each with the type of its most recently bound
-    /// assignment.
+    /// The user variables that the statement assigns, each with its type if it receives a field of LOAD DATA.
     pub(crate) assigned: RefCell<Vec<(String, Option<FieldType>)>>,
     /// The security context of each view being bound, innermost last. An entry holds the definer's
     /// privileges, or `None` if the view uses the invoker's privileges.
@@ -122,6 +121,11 @@ pub struct PlanEnv<'a> {
     /// The column expansion of each `*`, with its position in the SQL text.
     pub(crate) stars: RefCell<Vec<WildcardExpansion>>,
     pub(crate) warnings: RefCell<Vec<Error>>,
+    pub(crate) parameter_types: RefCell<ParameterTypes>,
+    /// See `PlannedStatement::needs_values`.
+    pub(crate) needs_values: std::cell::Cell<bool>,
+    /// The sizes of key ranges that were read because an earlier plan of the statement depended on them.
+    pub probed: &'a [ProbedRange],
     /// Whether a query block with locking reads has been bound.
     pub(crate) has_locking_reads: std::cell::Cell<bool>,
     /// Whether all scans of the statement may take locks, so that their cost includes the locks.
@@ -146,10 +150,34 @@ impl<'a> PlanEnv<'a> {
             assigned: RefCell::default(),
             acting: RefCell::default(),
             warnings: RefCell::default(),
+            parameter_types: RefCell::default(),
+            needs_values: Default::default(),
+            probed: &[],
             has_locking_reads: Default::default(),
             locks_all_reads: false,
             stars: RefCell::default(),
         }
+    }
+
+    pub(crate) fn note_assigned(&self, variable: &str) {
+        let mut assigned = self.assigned.borrow_mut();
+        if assigned.iter().all(|(known, _)| known != variable) {
+            assigned.push((variable.to_owned(), None));
+        }
+    }
+
+    /// Lets `derive` add to the types of the parameters, if the statement is being described.
+    pub(crate) fn type_parameters(&self, derive: impl FnOnce(&mut ParameterTypes)) {
+        if self.mode.describing {
+            derive(&mut self.parameter_types.borrow_mut());
+        }
+    }
+
+    /// Returns whether an optimization may use the values of the parameters. If it may not, because the plan will be
+    /// cached, each execution is asked to plan the statement again.
+    pub(crate) fn asks_for_values(&self) -> bool {
+        self.needs_values.set(self.mode.keep);
+        !self.mode.keep && !self.mode.describing
     }
 
     /// Records a planning warning (see `PlannedStatement::warnings`). Duplicates are dropped, because a

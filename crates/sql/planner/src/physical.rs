@@ -24,7 +24,7 @@ mod unique_keys;
 use std::collections::BTreeMap;
 
 use ilmenite_expr::Expr;
-use ilmenite_plan::{QueryPlan, Slot, SubqueryPlan};
+use ilmenite_plan::{QueryPlan, Slot, SortKey, SubqueryPlan};
 
 use crate::context::PlanEnv;
 use crate::logical::block::QueryBlock;
@@ -50,6 +50,8 @@ struct Planner<'p> {
     arrays: Vec<IndexedArray>,
     /// The index of the FROM entry that provides all ORDER BY columns, if they all come from one table.
     ordered_by: Option<usize>,
+    /// The grouping keys by which the rows are read, if the groups must be returned one by one for HAVING and LIMIT.
+    sorted_groups: Vec<SortKey>,
     /// The WHERE and ON predicates, each with the set of FROM entries whose rows it can exclude. They are recorded
     /// only if `PlanMode::explains` is set.
     predicates: Vec<(Expr, u64)>,

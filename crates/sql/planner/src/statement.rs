@@ -8,7 +8,8 @@ use ilmenite_plan::{LoadPlan, PlannedStatement, UsedVariables};
 use crate::binder::dml::load::bind_load;
 use crate::binder::statement::{bind_expression, bind_statement};
 use crate::context::PlanEnv;
-use crate::logical::LogicalPlan;
+use crate::logical::query::LogicalBody;
+use crate::logical::{Action, LogicalPlan};
 use crate::physical::statement::plan_statement;
 use crate::rewrite::rewrite_plan;
 
@@ -16,6 +17,15 @@ use crate::rewrite::rewrite_plan;
 pub fn plan(mut env: PlanEnv<'_>, statement: &Statement) -> Result<PlannedStatement> {
     env.locks_all_reads = !matches!(statement, Statement::Query(_)) || env.context.is_serializable();
     let logical = bind_statement(&env, statement)?;
+    env.type_parameters(|types| {
+        if let (Action::Insert(insert), Some(LogicalBody::Select(select))) =
+            (&logical.action, logical.query.as_ref().map(|query| &query.body))
+        {
+            for (item, column) in select.items.iter().zip(&insert.columns) {
+                types.derive(item, Some(&insert.table.info.columns[*column].field_type));
+            }
+        }
+    });
     optimize(env, logical)
 }
 
@@ -25,6 +35,8 @@ fn optimize(env: PlanEnv<'_>, mut logical: LogicalPlan) -> Result<PlannedStateme
         kind: plan_statement(&env, logical)?,
         has_locking_reads: env.has_locking_reads.get(),
         variables: env.variables.into_inner(),
+        parameter_types: env.parameter_types.into_inner(),
+        needs_values: env.needs_values.get(),
         stars: env.stars.into_inner(),
         warnings: env.warnings.into_inner(),
     })

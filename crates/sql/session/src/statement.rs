@@ -20,6 +20,7 @@ mod eval_context;
 mod evaluate;
 mod expression_plan;
 mod implicit_locks;
+mod index_probes;
 mod lock_wait;
 mod plan;
 mod prepared;

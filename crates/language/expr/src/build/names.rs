@@ -12,7 +12,11 @@ use crate::typing::cast;
 impl ExprBuilder<'_> {
     pub(super) fn user_variable(&mut self, name: &str) -> Expr {
         let name = name.to_lowercase();
-        let (ty, assigned) = self.scope.user_variable(&name);
+        let (mut ty, assigned) = self.scope.user_variable(&name);
+        if assigned && ty.tp == TypeCode::NewDecimal {
+            // Later values may have more digits than the current one.
+            ty = types::decimal(types::MAX_DECIMAL_PRECISION, types::MAX_DECIMAL_SCALE);
+        }
         let name = name.as_str().into();
         Expr::new(Op::UserVariable { name, assigned }, Vec::new(), ty)
             .with_coercibility(Coercibility::Implicit)
@@ -25,7 +29,7 @@ impl ExprBuilder<'_> {
         if value.ty.tp == TypeCode::Float {
             value = cast::implicit(value, types::double());
         }
-        self.scope.assign_variable(&name, value.field_type())?;
+        self.scope.assign_variable(&name)?;
         let ty = types::without_key_flags(value.field_type());
         let coercibility = value.coercibility;
         let assignment = Expr::new(Op::Assign(name.as_str().into()), vec![value], ty);

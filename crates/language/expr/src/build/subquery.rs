@@ -8,6 +8,7 @@ use ilmenite_parser::sql::{CompareOp, Expr as Ast, Query};
 use super::ExprBuilder;
 use super::operators::comparison_op;
 use crate::node::{Coercibility, Expr, Op, SubqueryUse};
+use crate::scope::BoundSubquery;
 use crate::typing::{cast, compare};
 
 impl ExprBuilder<'_> {
@@ -29,8 +30,39 @@ impl ExprBuilder<'_> {
         self.subquery(Some(row), query, SubqueryUse::Row(op)).map(Some)
     }
 
+    /// Compiles a subquery that stands for a value. One of several columns becomes a row, in which each column has
+    /// its own copy of the query.
+    pub(super) fn value_of_query(&mut self, query: &Query) -> Result<Expr> {
+        let first = self.scope.subquery(query, SubqueryUse::Scalar)?;
+        if first.columns.len() == 1 {
+            return self.bound_subquery(None, first, SubqueryUse::Scalar);
+        }
+        let mut row = Vec::with_capacity(first.columns.len());
+        for (at, (ty, coercibility)) in first.columns.iter().enumerate() {
+            let mut bound = match at {
+                0 => first.clone(),
+                _ => self.scope.subquery(query, SubqueryUse::Scalar)?,
+            };
+            let column = Expr::column(at, ty.clone(), "");
+            self.scope
+                .compared(bound.id, SubqueryUse::Scalar, vec![column], &[]);
+            bound.columns = vec![(ty.clone(), *coercibility)];
+            row.push(self.bound_subquery(None, bound, SubqueryUse::Scalar)?);
+        }
+        Ok(Expr::new(Op::Row, row, types::null()))
+    }
+
     pub(super) fn subquery(&mut self, left: Option<Expr>, query: &Query, usage: SubqueryUse) -> Result<Expr> {
         let bound = self.scope.subquery(query, usage)?;
+        self.bound_subquery(left, bound, usage)
+    }
+
+    fn bound_subquery(
+        &mut self,
+        left: Option<Expr>,
+        bound: BoundSubquery,
+        usage: SubqueryUse,
+    ) -> Result<Expr> {
         let lefts = match left {
             Some(row) if matches!(row.op, Op::Row) => row.args,
             Some(one) => vec![one],

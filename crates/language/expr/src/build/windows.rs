@@ -5,14 +5,16 @@ use ilmenite_kernel::arith::ArithOp;
 use ilmenite_kernel::time_unit::IntervalUnit;
 use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_parser::sql::{self, Expr as Ast, Function, Literal, Over, Window};
-use ilmenite_types::{Datum, Decimal, FieldFlags, FieldType, TypeCode};
+use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 
 use super::{ExprBuilder, WindowCallPart};
 use crate::agg::call::AggregateKind;
 use crate::node::{Coercibility, Expr};
 use crate::sort_order::SortOrder;
 use crate::typing::{arith, cast, collation, compare, time};
-use crate::window::{Frame, FrameBound, UNNAMED_WINDOW, WindowCall, WindowFunction, frame_rows};
+use crate::window::{
+    Frame, FrameBound, UNNAMED_WINDOW, WindowCall, WindowFunction, frame_rows, is_frame_offset,
+};
 
 impl ExprBuilder<'_> {
     pub(super) fn window(&mut self, name: &str, function: &Function, over: &Over) -> Result<Expr> {
@@ -184,12 +186,15 @@ impl ExprBuilder<'_> {
         let subtract = following == *descending;
         let mut value = value.clone();
         let kind = types::eval_type(&value.ty);
-        let mut limit = match (distance, kind) {
+        let (mut limit, offset) = match (distance, kind) {
             (_, EvalType::String | EvalType::Json) => return Err(Error::window_range_order(window)),
             (Ast::Interval { amount, unit }, EvalType::Time | EvalType::Duration) => {
                 let unit = IntervalUnit::from_name(unit.name())?;
                 let amount = self.distance(amount, window)?;
-                time::date_arith(value.clone(), amount, unit, subtract)
+                (
+                    time::date_arith(value.clone(), amount.clone(), unit, subtract),
+                    amount,
+                )
             }
             (_, EvalType::Time | EvalType::Duration) => return Err(Error::window_range_of_time(window)),
             (Ast::Interval { .. }, _) => return Err(Error::window_range_of_numbers(window)),
@@ -203,13 +208,23 @@ impl ExprBuilder<'_> {
                 let op = if subtract { ArithOp::Sub } else { ArithOp::Add };
                 let amount = self.distance(distance, window)?;
                 let options = self.options;
-                arith::arith(op, of, amount, options.sql_mode, options.div_precision_increment)?
+                (
+                    arith::arith(
+                        op,
+                        of,
+                        amount.clone(),
+                        options.sql_mode,
+                        options.div_precision_increment,
+                    )?,
+                    amount,
+                )
             }
         };
         let comparer = compare::settle(&mut value, &mut limit, "window")?;
         Ok(FrameBound::Value {
             value,
             limit,
+            offset: Box::new(offset),
             comparer,
             descending: *descending,
             is_below: subtract,
@@ -222,14 +237,7 @@ impl ExprBuilder<'_> {
         if !amount.is_constant() {
             return Err(Error::window_bound_not_constant(window));
         }
-        let is_distance = match amount.const_value() {
-            Some(Datum::Null) => false,
-            Some(Datum::Int(n)) => *n >= 0,
-            Some(Datum::Double(n)) => *n >= 0.0,
-            Some(Datum::Decimal(n)) => *n >= Decimal::ZERO,
-            _ => true,
-        };
-        match is_distance {
+        match amount.const_value().is_none_or(is_frame_offset) {
             true => Ok(amount),
             false => Err(Error::window_frame_illegal(window)),
         }

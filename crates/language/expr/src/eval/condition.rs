@@ -29,6 +29,7 @@ impl Expr {
             }
             Op::And => self.until(false, row, ctx),
             Op::Or => self.until(true, row, ctx),
+            Op::HashedOr(index) => index.matches(&self.args, row, ctx).map(Some),
             Op::Xor => {
                 let (Some(l), Some(r)) = (
                     self.args[0].eval_bool(row, ctx)?,

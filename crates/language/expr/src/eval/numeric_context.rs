@@ -36,14 +36,16 @@ impl Expr {
 
     /// Returns whether this is a string-typed conditional expression that, in numeric context, converts its
     /// selected branch directly to a number and not by way of a string. This applies to IF, CASE and NULLIF,
-    /// and to GREATEST and LEAST with a TIME argument. It also returns true for a TEXT or BLOB column.
+    /// and to GREATEST and LEAST with a TIME argument. It also returns true for a TEXT or BLOB column and for
+    /// COALESCE, whose strings are converted without a warning.
     pub(crate) fn chooses_own_number(&self) -> bool {
         let has_own = |result: &Expr| {
             result.behind_text().is_some() || result.hex_number().is_some() || result.chooses_own_number()
         };
         match &self.op {
             _ if !self.ty.is_string() => false,
-            Op::Column { .. } | Op::Outer { .. } | Op::Coalesce => self.is_text_column(),
+            Op::Column { .. } | Op::Outer { .. } => self.is_text_column(),
+            Op::Coalesce => !self.is_constant(),
             Op::Case => {
                 let mut results = self.args.iter().skip(1).step_by(2).chain(self.args.last());
                 results.any(has_own)
@@ -163,7 +165,9 @@ impl Expr {
                 };
                 Ok(extreme.map_or(Datum::Null, Datum::Double))
             }
-            _ if self.is_text_column() => self.leading_number(b"", || Ok(()), row, ctx),
+            Op::Column { .. } | Op::Outer { .. } | Op::Coalesce if self.chooses_own_number() => {
+                self.leading_number(b"", || Ok(()), row, ctx)
+            }
             _ => match self.hex_number() {
                 Some(number) => Ok(Datum::UInt(number)),
                 None => self.behind_text().unwrap_or(self).eval_exact(row, ctx),

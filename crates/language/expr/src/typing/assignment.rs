@@ -21,6 +21,13 @@ pub fn assigned(x: Expr, ty: &FieldType, name: &str) -> Expr {
     node(x.into_assignment(ty), target, ty.clone(), true)
 }
 
+/// Returns `x`, with a warning for each value that the column `name` of type `ty` could not store in strict mode.
+pub fn checked(x: Expr, ty: &FieldType, name: &str) -> Expr {
+    let (own, ty) = (x.ty.clone(), Box::new(ty.clone()));
+    let name = name.to_owned();
+    node(x, CastTarget::Checked { name, ty }, own, true)
+}
+
 impl Expr {
     /// Prepares the expression for assignment to a column of type `target`:
     /// - A hexadecimal literal becomes a number for a numeric column.

@@ -7,6 +7,7 @@ use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_kernel::value::{self, TimeConstant};
 use ilmenite_types::{Collation, Datum, TimeKind, TypeCode};
 
+use super::temporal_operands::{allow_any_day, check_times, flag_invalid_time, to_duration, to_moment};
 use super::{cast, collation, fixed_scale, parameter};
 use crate::node::{Expr, Op};
 
@@ -94,6 +95,10 @@ fn settle_among(
         derive_parameter(l, r);
         derive_parameter(r, l);
         convert_both(l, r, |side| side.into_number().into_chosen_number());
+    }
+    if holder == ColumnCoercionSide::Either {
+        allow_any_day(l, r);
+        allow_any_day(r, l);
     }
     if (holder != ColumnCoercionSide::Neither || always_holds(l, r))
         && let Some(comparer) = as_column(l, r)
@@ -212,6 +217,8 @@ pub(crate) fn settle_between(x: &mut Expr, low: &mut Expr, high: &mut Expr) -> R
         .map(|side| types::eval_type(&side.ty))
         .collect();
     let by_itself = meets_bounds_singly(x, [&*low, &*high]);
+    flag_invalid_time(x, low);
+    flag_invalid_time(x, high);
     let numbers = kinds.iter().filter(|kind| kind.is_number()).count();
     if numbers == 0 && has_date {
         [x, low, high]
@@ -321,7 +328,7 @@ fn year_as_moment(year: &mut Expr, moment: &Expr) -> Comparer {
 /// Applies rule 2 of `settle`: converts `constant` to the type of `column`. Returns `None` unless `column` is
 /// a column and `constant` is a constant that the column could store.
 fn as_column(column: &Expr, constant: &mut Expr) -> Option<Comparer> {
-    if !is_column(column) || !constant.is_constant() {
+    if !is_column(column) || !constant.is_constant() || flag_invalid_time(column, constant) {
         return None;
     }
     let is_text = is_text(constant);
@@ -377,57 +384,11 @@ fn as_column(column: &Expr, constant: &mut Expr) -> Option<Comparer> {
             Some(Comparer::Time)
         }
         EvalType::Duration => {
-            if let Some(known) = known {
-                value::duration_of_constant(&known)?;
-            }
             *constant = to_duration(constant.clone());
             Some(Comparer::Duration)
         }
         _ => None,
     }
-}
-
-/// Prepares one operand of a datetime comparison. A TIME is combined with the current date, and a constant
-/// string is parsed at compile time.
-fn to_moment(side: Expr) -> Expr {
-    match (types::eval_type(&side.ty), &side.op) {
-        (EvalType::Duration, _) => {
-            let ty = types::datetime(side.ty.decimal.max(0));
-            cast::implicit(side, ty)
-        }
-        (EvalType::String, Op::Const { value, .. }) => match value::time_of_constant(value) {
-            TimeConstant::Time(time) => Expr::constant(Datum::Time(time), types::datetime(6)),
-            TimeConstant::AtRunTime | TimeConstant::Invalid => side,
-        },
-        _ => cast::members_to_text(side),
-    }
-}
-
-/// Prepares one operand of a TIME comparison. A constant is parsed at compile time.
-fn to_duration(side: Expr) -> Expr {
-    match side.const_value().and_then(value::duration_of_constant) {
-        Some(time) => Expr::constant(Datum::Duration(time), types::time(6)),
-        None => side,
-    }
-}
-
-/// Fails with error 1525 if a date is compared with a constant string that is not a valid date. IN, BETWEEN
-/// and CASE only warn in that case.
-fn check_times(sides: &[Expr]) -> Result<()> {
-    let [l, r] = sides else { return Ok(()) };
-    for (time, text) in [(l, r), (r, l)] {
-        if let Some(value @ Datum::Bytes(bytes)) = text.const_value()
-            && matches!(value::time_of_constant(value), TimeConstant::Invalid)
-        {
-            let kind = match time.ty.tp {
-                TypeCode::Date => "DATE",
-                TypeCode::Timestamp => "TIMESTAMP",
-                _ => "DATETIME",
-            };
-            return Err(Error::wrong_value(kind, String::from_utf8_lossy(bytes)));
-        }
-    }
-    Ok(())
 }
 
 /// Builds the node for `l op r`. The operands may be rows.

@@ -13,12 +13,10 @@ use crate::node::{Expr, Op};
 pub(crate) fn case(mut args: Vec<Expr>, name: &str) -> Result<Expr> {
     let count = args.len();
     let is_result = |at: usize| is_result(at, count);
-    parameter::derive_results(
-        args.iter_mut()
-            .enumerate()
-            .filter_map(|(at, arg)| is_result(at).then_some(arg))
-            .collect(),
-    );
+    let results = args.iter_mut().enumerate();
+    let mut results = Vec::from_iter(results.filter_map(|(at, arg)| is_result(at).then_some(arg)));
+    parameter::derive_temporal(results.iter_mut().map(|result| &mut **result));
+    parameter::derive_results(results);
     let results: Vec<&Expr> = (0..args.len())
         .filter(|at| is_result(*at))
         .map(|at| &args[at])
@@ -36,7 +34,7 @@ pub(crate) fn case(mut args: Vec<Expr>, name: &str) -> Result<Expr> {
 }
 
 /// Returns whether operand `at` of an `Op::Case` with `count` operands is a result and not a condition.
-pub(super) fn is_result(at: usize, count: usize) -> bool {
+pub(crate) fn is_result(at: usize, count: usize) -> bool {
     at % 2 == 1 || at + 1 == count
 }
 

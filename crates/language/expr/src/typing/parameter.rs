@@ -2,7 +2,7 @@
 //!
 //! Many drivers send every value as a string. A string in numeric context is a DOUBLE, which cannot tell large
 //! integers apart. MySQL instead gives a parameter the type of the other operands, and widens that type if the
-//! value does not fit it. [`TextForm`] is the part of the value on which the type depends.
+//! value does not fit it. Beside a date or a time, the parameter is one too. [`TextForm`] is the part of the value on which the type depends.
 
 use ilmenite_kernel::arith::{ArithOp, NumberKind, is_unsigned, number_kind};
 use ilmenite_kernel::types;
@@ -29,7 +29,7 @@ impl Expr {
 }
 
 /// Returns whether the type of `x` depends on its operand `at`, if `x` passes its context on to its operands.
-fn passes_context(x: &Expr, at: usize) -> bool {
+pub(crate) fn passes_context(x: &Expr, at: usize) -> bool {
     match &x.op {
         Op::Arith(_, NumberKind::Real) | Op::Negate(NumberKind::Real) | Op::Coalesce => true,
         Op::Cast { implicit, .. } => *implicit && x.ty.is_string(),
@@ -43,7 +43,7 @@ fn passes_context(x: &Expr, at: usize) -> bool {
 }
 
 /// Returns whether `x` has no type of its own, because it consists only of parameters and NULL.
-fn is_untyped(x: &Expr) -> bool {
+pub(crate) fn is_untyped(x: &Expr) -> bool {
     if let Op::Param(_) = x.op {
         return x.coercibility != Coercibility::Implicit;
     }
@@ -63,7 +63,7 @@ fn needs_type(x: &Expr) -> bool {
     is_untyped(x) && has_text_parameter(x)
 }
 
-/// Gives the string parameters of `x` the numeric type `context`, unless `x` has a type of its own.
+/// Gives the string parameters of `x` the numeric or temporal type `context`, unless `x` has a type of its own.
 pub(crate) fn derive(x: &mut Expr, context: &FieldType) {
     if needs_type(x)
         && let Some(typed) = retyped(x.clone(), context)
@@ -74,12 +74,35 @@ pub(crate) fn derive(x: &mut Expr, context: &FieldType) {
 
 /// Gives the parameters among `operands` the common type of the other operands, if that is a number.
 pub(crate) fn derive_among<'e>(operands: impl IntoIterator<Item = &'e mut Expr>) {
+    derive_among_if(operands, |context| types::eval_type(context).is_number());
+}
+
+/// Gives the parameters among the possible results of a function the type of the others, if that is temporal.
+pub(super) fn derive_temporal<'e>(results: impl IntoIterator<Item = &'e mut Expr>) {
+    derive_among_if(results, is_temporal);
+}
+
+fn is_temporal(ty: &FieldType) -> bool {
+    ty.is_time() || ty.tp == TypeCode::Duration
+}
+
+/// Casts a string parameter to the kind of the temporal type `context`. A DATE is widened for a time of day.
+pub(super) fn to_temporal(x: Expr, context: &FieldType) -> Expr {
+    let ty = match context.tp {
+        TypeCode::Duration => types::time(6),
+        TypeCode::Date if x.text_form == TextForm::Plain => types::date(),
+        _ => types::datetime(6),
+    };
+    cast::implicit(x, ty)
+}
+
+fn derive_among_if<'e>(operands: impl IntoIterator<Item = &'e mut Expr>, applies: fn(&FieldType) -> bool) {
     let (untyped, typed): (Vec<_>, Vec<_>) = operands.into_iter().partition(|x| is_untyped(x));
     if untyped.is_empty() || typed.is_empty() {
         return;
     }
     let context = types::common(&typed.iter().map(|x| &x.ty).collect::<Vec<_>>());
-    if types::eval_type(&context).is_number() {
+    if applies(&context) {
         untyped.into_iter().for_each(|x| derive(x, &context));
     }
 }
@@ -96,6 +119,7 @@ fn to_wide_decimal(x: Expr) -> Expr {
 pub(crate) fn derive_alternatives(args: &mut [Expr]) {
     let parameters = Vec::from_iter((0..args.len()).filter(|at| needs_type(&args[*at])));
     derive_among(&mut *args);
+    derive_temporal(&mut *args);
     if parameters
         .iter()
         .any(|at| args[*at].ty.tp == TypeCode::NewDecimal)
@@ -154,15 +178,24 @@ pub(super) fn derive_exact(x: &mut Expr, other: &Expr) {
     }
 }
 
-/// Builds the untyped expression `x` again, with its string parameters cast to numbers.
+/// Builds the untyped expression `x` again, with its string parameters cast to the type of `context`.
 fn retyped(mut x: Expr, context: &FieldType) -> Option<Expr> {
+    if is_temporal(context) && !matches!(x.op, Op::Coalesce | Op::Case) {
+        return Some(if is_text_parameter(&x) {
+            to_temporal(x, context)
+        } else {
+            x
+        });
+    }
     if is_text_parameter(&x) {
         let ty = match (number_kind(context), x.text_form) {
             (NumberKind::Real, _) | (_, TextForm::Double | TextForm::Invalid) => types::double(),
-            (NumberKind::Int, TextForm::Plain | TextForm::Unsigned) if is_unsigned(context) => {
+            (NumberKind::Int, TextForm::Plain | TextForm::DateTime | TextForm::Unsigned)
+                if is_unsigned(context) =>
+            {
                 types::uint(20)
             }
-            (NumberKind::Int, TextForm::Plain) => types::int(20),
+            (NumberKind::Int, TextForm::Plain | TextForm::DateTime) => types::int(20),
             _ => return Some(to_wide_decimal(x)),
         };
         return Some(cast::implicit(x, ty));

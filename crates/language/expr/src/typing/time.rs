@@ -42,6 +42,11 @@ pub(crate) fn addend(x: Expr) -> Expr {
 
 /// Builds the node for `date + INTERVAL amount unit`, or for the subtraction.
 pub(crate) fn date_arith(date: Expr, amount: Expr, unit: IntervalUnit, subtract: bool) -> Expr {
+    let date = match super::cast::is_text_parameter(&date) {
+        true if unit.keeps_dates() => super::parameter::to_temporal(date, &types::date()),
+        true => super::parameter::to_temporal(date, &types::datetime(6)),
+        false => date,
+    };
     let amount = match unit.is_composite() {
         true => amount,
         false => amount.hex_as_number(),

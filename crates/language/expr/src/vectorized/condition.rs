@@ -24,6 +24,7 @@ impl Expr {
                 | Op::Compare(..)
                 | Op::And
                 | Op::Or
+                | Op::HashedOr(_)
                 | Op::Not
                 | Op::IsNull { .. }
                 | Op::Between { .. }

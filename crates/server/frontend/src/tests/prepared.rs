@@ -13,7 +13,7 @@ use ilmenite_types::Datum;
 use super::{ok, rows};
 use crate::testing::{Captured, Node};
 
-fn parsed(text: &str) -> Box<ilmenite_parser::sql::Statement> {
+pub(super) fn parsed(text: &str) -> Box<ilmenite_parser::sql::Statement> {
     let parsed = parse_single(text.as_bytes(), LexMode::default()).unwrap();
     match parsed.statement {
         Statement::Query(statement) => statement,
@@ -21,7 +21,7 @@ fn parsed(text: &str) -> Box<ilmenite_parser::sql::Statement> {
     }
 }
 
-async fn again(
+pub(super) async fn again(
     s: &mut SessionContext,
     statement: &ilmenite_parser::sql::Statement,
     plan: &mut Option<PreparedPlan>,
@@ -34,6 +34,50 @@ async fn again(
     captured.text().into_iter().map(|row| row.join("|")).collect()
 }
 
+/// The expected types are those that MySQL 8.4 announces.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn parameters_take_their_types_from_their_context() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    ok(
+        s,
+        "CREATE TABLE t (id INT, price DECIMAL(6,2), day DATE, at TIMESTAMP NULL, name VARCHAR(9))",
+    )
+    .await;
+    for (sql, expected) in [
+        (
+            "SELECT ? FROM t WHERE ? LIMIT ? OFFSET ?",
+            "VarString LongLong LongLong LongLong",
+        ),
+        (
+            "SELECT id + ?, ? + ?, price * ? FROM t",
+            "LongLong Double Double NewDecimal",
+        ),
+        (
+            "SELECT 1 FROM t WHERE at >= ? AND name IN (?, ?)",
+            "DateTime VarString VarString",
+        ),
+        (
+            "SELECT COALESCE(?, day), ? + INTERVAL ? HOUR FROM t",
+            "Date DateTime LongLong",
+        ),
+        (
+            "SELECT NTILE(?) OVER (), SUM(?) OVER (ROWS ? PRECEDING) FROM t",
+            "LongLong Double LongLong",
+        ),
+        (
+            "SELECT SUBSTRING(?, ?), CAST(? AS DATE)",
+            "VarString LongLong Date",
+        ),
+        ("UPDATE t SET id = ? + ?, day = ?", "LongLong LongLong Date"),
+        ("INSERT INTO t (id, price) SELECT ?, ?", "LongLong NewDecimal"),
+    ] {
+        let (_, types) = describe(s, &parsed(sql)).await.unwrap();
+        let types = (0..sql.matches('?').count()).map(|at| format!("{:?}", types.announced(at).tp));
+        assert_eq!(Vec::from_iter(types).join(" "), expected, "{sql}");
+    }
+}
+
 /// A cached plan is reused with new parameters, but must be rebuilt after a schema change.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cached_plan_is_reused_and_rebuilt_after_a_schema_change() {
@@ -42,7 +86,7 @@ async fn cached_plan_is_reused_and_rebuilt_after_a_schema_change() {
     ok(s, "CREATE TABLE t (id INT PRIMARY KEY, k INT, KEY (k))").await;
     ok(s, "INSERT INTO t VALUES (1,10),(2,20),(3,30)").await;
     let statement = parsed("SELECT * FROM t WHERE id >= ? LIMIT ?");
-    let columns = describe(s, &statement).await.unwrap();
+    let (columns, _) = describe(s, &statement).await.unwrap();
     assert_eq!(
         columns.iter().map(|c| c.name.as_str()).collect::<Vec<_>>(),
         ["id", "k"]

@@ -19,6 +19,32 @@ const SEEN_KEY_BYTES: usize = 48;
 /// The batch size in bytes for a scan that is expected to return few rows.
 const SMALL_BATCH_BYTES: usize = 16 << 10;
 
+/// The number of entries after which a scan reads batches of the usual size.
+const MAX_SMALL_BATCH: usize = 4096;
+/// The first batch of a lookup that its first match decides, if it is estimated at many more entries.
+const FIRST_MATCH_BATCH: usize = 2;
+
+/// The state of a scan that may end early, and therefore reads batches that start small and grow.
+pub(super) struct SmallBatches {
+    /// The size of the first batch, and the number of entries up to the end of the current one.
+    first: usize,
+    total: usize,
+    /// The number of entries that the current batch still lacks.
+    missing: usize,
+    /// The range of the open scan.
+    range: Option<BytesRange>,
+}
+
+/// Returns the part of `range` that a scan has not read when it has returned `batch`, if there is any.
+fn rest_of(mut range: BytesRange, batch: &KvBatch, reverse: bool) -> Option<BytesRange> {
+    let (last, _) = batch.iter().last()?;
+    match reverse {
+        true => range.end = last.to_vec(),
+        false => range.start = [last, &[0]].concat(),
+    }
+    (range.start < range.end).then_some(range)
+}
+
 /// The record keys already fetched, used to deduplicate the entries of a multi-valued index.
 #[derive(Default)]
 pub(super) struct FetchedRowKeys {
@@ -56,6 +82,7 @@ pub(crate) struct TableScanCursor {
     pub(super) is_budgeted: bool,
     pub(super) left: Option<Row>,
     pub(super) options: ScanOptions,
+    pub(super) small_batches: Option<SmallBatches>,
 }
 
 impl TableScanCursor {
@@ -84,7 +111,17 @@ impl TableScanCursor {
             },
             ..ScanOptions::default()
         };
+        let is_decided_early = access.wanted == 1 && scan.scan_rows > (4 * FIRST_MATCH_BATCH) as f64;
+        let first_batch = (scan.forecast.early_end.map(|end| end.first_batch))
+            .or(is_decided_early.then_some(FIRST_MATCH_BATCH))
+            .filter(|_| scan.limit.is_none() && scan.skip.is_none());
         TableScanCursor {
+            small_batches: first_batch.map(|size| SmallBatches {
+                first: size,
+                total: size,
+                missing: size,
+                range: None,
+            }),
             ranges,
             points,
             open: None,
@@ -105,14 +142,17 @@ impl TableScanCursor {
     async fn first_of_group(
         &mut self,
         mut range: BytesRange,
-        skip: SkipScanSpec,
+        skip: &SkipScanSpec,
         access: &mut TableAccess<'_>,
         rt: &Runtime<'_>,
         out: &mut Vec<Row>,
     ) -> Result<()> {
+        let reverse = self.options.reverse;
         let options = ScanOptions {
             limit: 1,
             batch_bytes: SMALL_BATCH_BYTES,
+            // A group that needs a second seek anyway is found by a forward one, which is faster.
+            reverse: reverse && skip.within.is_none(),
             ..self.options
         };
         let mut scan =
@@ -131,7 +171,75 @@ impl TableScanCursor {
         if range.start < range.end {
             self.ranges.push_front(range);
         }
-        access.take_batch(batch, None, rt, &mut self.pending, out).await
+        let Some(within) = &skip.within else {
+            return access.take_batch(batch, None, rt, &mut self.pending, out).await;
+        };
+        let mut ranges = keys.ranges_in_group((group, skip.columns), within, &rt.eval)?;
+        if !reverse {
+            ranges.reverse();
+            // The group's first entry is often within the bound already.
+            access.take_batch(batch, None, rt, &mut self.pending, out).await?;
+        }
+        let mut limit = 1;
+        while out.is_empty()
+            && let Some(range) = ranges.pop()
+        {
+            rt.env.statement.turn().await?;
+            let (keys, mut batch) = (
+                KeyRange::new(range.start.clone(), range.end.clone()),
+                KvBatch::new(),
+            );
+            let mut scan = access.read_range(
+                keys,
+                ScanOptions {
+                    limit,
+                    reverse,
+                    ..options
+                },
+                rt,
+            )?;
+            scan.next_batch(&mut batch).await?;
+            ranges.extend(rest_of(range, &batch, reverse));
+            access.take_batch(batch, None, rt, &mut self.pending, out).await?;
+            limit = (2 * limit).min(MAX_SMALL_BATCH);
+        }
+        Ok(())
+    }
+
+    fn open_range(&mut self, range: BytesRange, access: &TableAccess<'_>, rt: &Runtime<'_>) -> Result<()> {
+        let mut options = self.options;
+        options.limit = options
+            .limit
+            .min(usize::try_from(self.remaining).unwrap_or(usize::MAX));
+        if let Some(small) = &mut self.small_batches {
+            options.limit = options.limit.min(small.missing);
+            small.range = Some(range.clone());
+        }
+        self.open = Some(access.read_range(KeyRange::new(range.start, range.end), options, rt)?);
+        Ok(())
+    }
+
+    /// Accounts for a batch of the open scan. Returns whether it completes a small batch, and so ends that scan.
+    fn ends_small_batch(&mut self, batch: &KvBatch) -> bool {
+        let Some(small) = &mut self.small_batches else {
+            return false;
+        };
+        small.missing = small.missing.saturating_sub(batch.len());
+        if small.missing > 0 {
+            return false;
+        }
+        if let Some(rest) = small
+            .range
+            .take()
+            .and_then(|range| rest_of(range, batch, self.options.reverse))
+        {
+            self.ranges.push_front(rest);
+        }
+        // Each batch adds half of what was read before, which bounds the entries that are read in vain.
+        (small.missing, self.open) = (small.first.max(small.total / 2).max(FIRST_MATCH_BATCH), None);
+        small.total += small.missing;
+        self.small_batches.take_if(|small| small.total > MAX_SMALL_BATCH);
+        true
     }
 
     /// Replaces the contents of `out` with the next non-empty batch. Returns `false` at the end.
@@ -201,18 +309,11 @@ impl TableScanCursor {
                 let Some(range) = self.ranges.pop_front() else {
                     return Ok(false);
                 };
-                if let Some(skip) = access.scan.skip {
+                if let Some(skip) = &access.scan.skip {
                     Box::pin(self.first_of_group(range, skip, access, rt, out)).await?;
                     continue;
                 }
-                let options = ScanOptions {
-                    limit: self
-                        .options
-                        .limit
-                        .min(usize::try_from(self.remaining).unwrap_or(usize::MAX)),
-                    ..self.options
-                };
-                self.open = Some(access.read_range(KeyRange::new(range.start, range.end), options, rt)?);
+                self.open_range(range, access, rt)?;
             }
             let mut batch = KvBatch::new();
             let more = match &mut self.open {
@@ -224,9 +325,13 @@ impl TableScanCursor {
                 continue;
             }
             self.remaining = self.remaining.saturating_sub(batch.len() as u64);
+            let ends_batch = self.ends_small_batch(&batch);
             access
                 .take_batch(batch, self.left.as_deref(), rt, &mut self.pending, out)
                 .await?;
+            if ends_batch && !self.pending.is_empty() {
+                self.fetch = self.pending.len().min(MAX_FETCH);
+            }
             if self.remaining == 0 {
                 self.open = None;
                 self.ranges.clear();

@@ -43,7 +43,10 @@ fn rows_of(node: &Node) -> Option<f64> {
         return None;
     }
     match &node.kind {
-        NodeKind::Table(scan) => is_plain(scan).then(|| cost_rows(scan, scan.scan_rows)),
+        NodeKind::Table(scan) => {
+            let needed = scan.forecast.early_end.map_or(f64::INFINITY, |end| end.entries);
+            is_plain(scan).then(|| cost_rows(scan, scan.scan_rows.min(needed)))
+        }
         NodeKind::Filter { input, .. } | NodeKind::Project { input, .. } | NodeKind::Cut { input, .. } => {
             rows_of(input)
         }
@@ -68,7 +71,7 @@ fn rows_of(node: &Node) -> Option<f64> {
                 _ => None,
             }
         }
-        NodeKind::Aggregate(aggregate) => rows_of(&aggregate.input),
+        NodeKind::Aggregate(aggregate) if aggregate.sorted_by.is_empty() => rows_of(&aggregate.input),
         _ => None,
     }
 }

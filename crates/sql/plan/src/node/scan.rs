@@ -61,9 +61,29 @@ pub struct TableScan {
     pub table_rows: Option<f64>,
     /// The table's statistics and its current row count, if the statistics are usable.
     pub statistics: Option<(Arc<TableStatistics>, f64)>,
+    pub forecast: ScanForecast,
     pub readers: ScanDecoders,
     /// Set only if the planner's `PlanMode::explains` is.
     pub notes: Option<Box<ScanNotes>>,
+}
+
+/// The planner's expectations of a scan. They affect only its cost.
+#[derive(Debug, Default)]
+pub struct ScanForecast {
+    /// The number of entries that the scan reads for each row that it returns.
+    pub entries_per_row: f64,
+    pub early_end: Option<EarlyEnd>,
+    /// The bounded paths that lost to the scan's own. It is `None` if no choice depended on the size of its ranges.
+    pub rivals: Option<Vec<AccessPath>>,
+}
+
+/// The extent of a scan that a LIMIT or an EXISTS is expected to end.
+#[derive(Debug, Clone, Copy)]
+pub struct EarlyEnd {
+    /// The number of entries in the first batch. Later batches grow.
+    pub first_batch: usize,
+    /// The estimated number of entries that are read in all.
+    pub entries: f64,
 }
 
 /// The facts about a scan that only MySQL's EXPLAIN formats need.
@@ -77,12 +97,14 @@ pub struct ScanNotes {
 
 /// The parameters of a loose index scan, which reads only the first row for each distinct value of the
 /// leading `columns` key columns.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub struct SkipScanSpec {
     pub columns: usize,
     /// Whether to also read a group's first row with a non-NULL value in the next key column, if the group
     /// starts with NULL. MIN needs that row, because it ignores NULLs.
     pub past_nulls: bool,
+    /// The bound on the next key column, within which a group's first row is sought. It excludes NULL.
+    pub within: Option<ColumnBound>,
 }
 
 impl TableScan {

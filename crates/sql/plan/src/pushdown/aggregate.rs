@@ -44,6 +44,9 @@ impl AggregatePushdown {
         let NodeKind::Aggregate(aggregate) = &node.kind else {
             return None;
         };
+        if !aggregate.sorted_by.is_empty() {
+            return None;
+        }
         if let NodeKind::Table(scan) = &aggregate.input.kind {
             let has_many_groups = !aggregate.keys.is_empty()
                 && scan.statistics.is_some()

@@ -74,7 +74,7 @@ impl Translator<'_> {
         }
         let (translated, negated) = match (&expr.op, &expr.args[..]) {
             (Op::And, _) => (all(RemoteExpr::And)?, false),
-            (Op::Or, _) => (all(RemoteExpr::Or)?, false),
+            (Op::Or | Op::HashedOr(_), _) => (all(RemoteExpr::Or)?, false),
             (Op::Xor, [_, _]) => (all(RemoteExpr::Xor)?, false),
             (Op::Not, [x]) => (self.predicate(x)?, true),
             (Op::IsNull { negated }, [x]) => (RemoteExpr::IsNull(Box::new(self.value(x)?)), *negated),

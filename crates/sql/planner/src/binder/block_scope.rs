@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{
-    AggregateCall, BoundSubquery, ColumnName, Comparer, Expr, Scope, SearchMode, SubqueryId, SubqueryUse,
+    AggregateCall, BoundSubquery, ColumnName, Comparer, Expr, Op, Scope, SearchMode, SubqueryId, SubqueryUse,
     UserVariable, WindowCall,
 };
 use ilmenite_parser::sql::{Expr as Ast, Over, Query, Window, walk_expressions};
@@ -15,7 +15,6 @@ use ilmenite_types::{Datum, FieldType, TypeCode};
 use super::defaults::{RowScope, base_column, default_expr};
 use super::named_windows::whole_window;
 use super::{Binder, Clause};
-use crate::logical::source::{SourceKind, row_id_column, same_name};
 
 /// The name resolution scope of one query block, as used by `ExprBuilder`.
 pub(super) struct BlockScope<'s, 'a> {
@@ -38,13 +37,9 @@ impl Binder<'_> {
         let Some(statement) = self.unsearched.take() else {
             return;
         };
-        let mut assigned = self.env.assigned.borrow_mut();
         walk_expressions(statement, &mut |expr| {
             if let Ast::Assign { variable, .. } = expr {
-                let name = variable.to_lowercase();
-                if assigned.iter().all(|(known, _)| *known != name) {
-                    assigned.push((name, None));
-                }
+                self.env.note_assigned(&variable.to_lowercase());
             }
             ControlFlow::Continue(())
         });
@@ -135,27 +130,11 @@ impl Scope for BlockScope<'_, '_> {
     }
 
     fn inserted_value(&mut self, name: &ColumnName<'_>) -> Result<Expr> {
-        let block = &self.binder.blocks[self.level];
-        let new_row = block
-            .sources
-            .iter()
-            .position(|source| matches!(source.kind, SourceKind::NewRow { .. }));
-        let found = new_row.and_then(|source| {
-            let SourceKind::NewRow { table, .. } = &block.sources[source].kind else {
-                return None;
-            };
-            let column = table
-                .public_columns()
-                .position(|column| same_name(&column.name.original, name.column))
-                .or_else(|| row_id_column(table, name.column))?;
-            Some((source, column))
-        });
-        match found {
-            Some((source, column)) => Ok(self.binder.blocks[self.level].column_expr(source, column)),
-            // Outside ON DUPLICATE KEY UPDATE, VALUES() returns NULL, as in MySQL.
-            None if new_row.is_none() => Ok(Expr::null()),
-            None => Err(self.unknown(name)),
-        }
+        // Outside ON DUPLICATE KEY UPDATE, VALUES() returns NULL, as in MySQL.
+        Ok(self
+            .binder
+            .inserted_value(self.level, name)?
+            .unwrap_or_else(Expr::null))
     }
 
     fn default_value(&mut self, name: &ColumnName<'_>) -> Result<Expr> {
@@ -192,7 +171,9 @@ impl Scope for BlockScope<'_, '_> {
             return;
         };
         block.subqueries[at].comparers = comparers.to_vec();
-        if columns.iter().any(|column| !column.args.is_empty()) {
+        let is_unchanged =
+            |(at, column): (usize, &Expr)| matches!(column.op, Op::Column { slot, .. } if slot == at);
+        if !columns.iter().enumerate().all(is_unchanged) {
             block.subqueries[at].conversions = columns;
         }
     }
@@ -208,6 +189,9 @@ impl Scope for BlockScope<'_, '_> {
     }
 
     fn aggregate(&mut self, call: AggregateCall) -> Result<Expr> {
+        self.binder
+            .env
+            .type_parameters(|types| types.derive_aggregate(&call));
         let read_before = self.read_before.pop().unwrap_or_default();
         self.binder.blocks[self.level].in_aggregate = !self.read_before.is_empty();
         self.binder.aggregate(self.level, call, &read_before)
@@ -231,6 +215,9 @@ impl Scope for BlockScope<'_, '_> {
     }
 
     fn window(&mut self, call: WindowCall) -> Result<Expr> {
+        self.binder
+            .env
+            .type_parameters(|types| types.derive_window(&call));
         let block = &mut self.binder.blocks[self.level];
         block.clause = self.around_window;
         let (ty, name) = (call.field_type().clone(), call.to_string());
@@ -253,7 +240,8 @@ impl Scope for BlockScope<'_, '_> {
         let assigned = env.assigned.borrow();
         let assigned = assigned.iter().find(|(known, _)| known == name);
         let ty = match assigned {
-            Some((_, Some(ty))) if ty.tp != TypeCode::Null => Some(ty.clone()),
+            Some((_, Some(ty))) => Some(ty.clone()),
+            // As in MySQL, the type is that of the value before the statement, whatever the statement assigns.
             _ => env.context.user_variable(name).map(type_of_variable),
         };
         // A user variable that has no value yet has no known type. Treat it as a string, because the
@@ -262,14 +250,9 @@ impl Scope for BlockScope<'_, '_> {
         (ty, assigned.is_some())
     }
 
-    fn assign_variable(&mut self, name: &str, ty: &FieldType) -> Result<()> {
-        let env = self.binder.env;
-        env.variables.borrow_mut().user = true;
-        let mut assigned = env.assigned.borrow_mut();
-        match assigned.iter_mut().find(|(known, _)| known == name) {
-            Some((_, last)) => *last = Some(ty.clone()),
-            None => assigned.push((name.to_owned(), Some(ty.clone()))),
-        }
+    fn assign_variable(&mut self, name: &str) -> Result<()> {
+        self.binder.env.variables.borrow_mut().user = true;
+        self.binder.env.note_assigned(name);
         Ok(())
     }
 

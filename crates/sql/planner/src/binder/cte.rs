@@ -1,6 +1,7 @@
 //! Binds WITH clauses and the references to their CTEs.
 
 use std::collections::BTreeMap;
+use std::mem::replace;
 use std::sync::Arc;
 
 use ilmenite_error::{Error, Result};
@@ -79,19 +80,34 @@ impl Binder<'_> {
         if let Some(bound) = cte.bound {
             return Ok(bound.query());
         }
-        // A CTE with several references must return the same rows to all of them, so it cannot have outer references.
-        let around = self
-            .around(level)
-            .filter(|around| !cte.shared && cte.parent == Some(*around));
+        // The query may read the outer row of the subquery that defines it, but no block in between.
+        let defined = cte.parent.filter(|parent| self.blocks[*parent].carrier);
+        let around = self.around(level).filter(|_| defined.is_some());
+        let between = defined.map_or(0..0, |parent| parent + 1..self.blocks.len());
+        let was_hidden = Vec::from_iter(
+            self.blocks[between.clone()]
+                .iter_mut()
+                .map(|block| replace(&mut block.is_hidden, true)),
+        );
         let calls_before = self.volatile_calls;
         // A CTE can reference only the CTEs that are defined before it.
         let later = self.ctes.split_off(cte.visible);
-        let query = if cte.recursive {
-            self.recursive(&cte)?
+        let mut query = if cte.recursive {
+            self.recursive(&cte, around)?
         } else {
             self.query_in_from(&cte.query, around)?
         };
         self.ctes.extend(later);
+        for (block, was_hidden) in self.blocks[between].iter_mut().zip(was_hidden) {
+            block.is_hidden = was_hidden;
+        }
+        // The rows of a correlated CTE differ between outer rows, so each reference computes its own.
+        if around.is_some() && !query.outer_references().is_empty() {
+            return match self.env.may_copy(query.bytes()) {
+                true => Ok(query),
+                false => Err(Error::too_deeply_nested()),
+            };
+        }
         let kind = match (cte.recursive, cte.shared) {
             (true, _) => SharedKind::Materialized,
             (_, true) => SharedKind::Cte,

@@ -23,7 +23,7 @@ use super::block_scope::BlockScope;
 use super::expr_format::bare_key;
 use super::{Binder, Clause, OpenBlock};
 use crate::condition::same_expr;
-use crate::logical::source::{Source, SourceKind, same_name};
+use crate::logical::source::{Source, SourceKind, row_id_column, same_name};
 
 impl Binder<'_> {
     /// Binds an expression that appears in `clause` of block `level`.
@@ -42,6 +42,10 @@ impl Binder<'_> {
         let mut built = ExprBuilder::new(&mut scope, options).build(ast)?;
         self.settle_calls(level, clause, &mut built)?;
         self.blocks[level].clause = around;
+        self.env.type_parameters(|types| match clause {
+            Clause::On | Clause::Where | Clause::Having => types.derive_condition(&built),
+            _ => types.derive(&built, None),
+        });
         if crate::condition::is_volatile(&built) {
             self.volatile_calls += 1;
             self.effects += usize::from(built.has_effect());
@@ -117,14 +121,41 @@ impl Binder<'_> {
         let Some(parent) = self.blocks[level].parent else {
             return Ok(None);
         };
-        let mut found = self.of_tables(parent, name, clause)?;
-        if found.is_none() && !matches!(self.blocks[parent].clause, Clause::On | Clause::Where) {
+        let is_visible = !self.blocks[parent].is_hidden;
+        let mut found = None;
+        if is_visible {
+            found = self.of_tables(parent, name, clause)?;
+        }
+        if found.is_none() && is_visible && !matches!(self.blocks[parent].clause, Clause::On | Clause::Where)
+        {
             found = self.of_groups(parent, name, clause)?;
         }
         if found.is_none() {
             found = self.of_around(parent, name, clause)?;
         }
         Ok(match found {
+            Some(expr) if !self.blocks[parent].carrier => Some(self.outer(level, expr)),
+            found => found,
+        })
+    }
+
+    /// Resolves `VALUES(name)` in block `level`, or in the blocks that enclose it. Returns `None` outside ON
+    /// DUPLICATE KEY UPDATE.
+    pub(super) fn inserted_value(&mut self, level: usize, name: &ColumnName<'_>) -> Result<Option<Expr>> {
+        let block = &mut self.blocks[level];
+        for (at, source) in block.sources.iter().enumerate() {
+            if let SourceKind::NewRow { table, .. } = &source.kind {
+                let column = (table.public_columns())
+                    .position(|column| same_name(&column.name.original, name.column))
+                    .or_else(|| row_id_column(table, name.column))
+                    .ok_or_else(|| Error::unknown_column(name, block.clause.as_str()))?;
+                return Ok(Some(block.column_expr(at, column)));
+            }
+        }
+        let Some(parent) = block.parent else {
+            return Ok(None);
+        };
+        Ok(match self.inserted_value(parent, name)? {
             Some(expr) if !self.blocks[parent].carrier => Some(self.outer(level, expr)),
             found => found,
         })

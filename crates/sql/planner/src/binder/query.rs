@@ -102,6 +102,12 @@ impl Binder<'_> {
         };
         let count = count.map(&mut one).transpose()?;
         let offset = offset.map(&mut one).transpose()?;
+        self.env.type_parameters(|types| {
+            count
+                .iter()
+                .chain(&offset)
+                .for_each(|rows| types.derive_count(rows))
+        });
         let known = |expr: &Option<Expr>, absent: u64| match expr {
             None => Some(absent),
             Some(expr) => {

@@ -11,7 +11,7 @@ use ilmenite_parser::sql::{
     walk_relations,
 };
 use ilmenite_plan::ResultColumn;
-use ilmenite_types::{FieldFlags, TypeCode};
+use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
 use super::Binder;
 use super::cte::CteDef;
@@ -28,22 +28,28 @@ struct RecursiveCteParts<'q> {
 
 impl Binder<'_> {
     /// Binds a recursive CTE. The caller must have removed later CTEs from the
-    /// scope.
-    pub(super) fn recursive(&mut self, cte: &CteDef) -> Result<LogicalQuery> {
+    /// scope. Its query may reference the outer row of `parent`.
+    pub(super) fn recursive(&mut self, cte: &CteDef, parent: Option<usize>) -> Result<LogicalQuery> {
         let id = self.next_subquery_id();
         let query = &*cte.query;
         self.enter()?;
         let before = match &query.with {
-            Some(with) => self.with(query, with, None)?,
+            Some(with) => self.with(query, with, parent)?,
             None => self.ctes.len(),
         };
-        let bound = self.recursive_query(cte, id, query)?;
+        let bound = self.recursive_query(cte, id, query, parent)?;
         self.ctes.truncate(before);
         self.leave();
         Ok(bound)
     }
 
-    fn recursive_query(&mut self, cte: &CteDef, id: usize, query: &Query) -> Result<LogicalQuery> {
+    fn recursive_query(
+        &mut self,
+        cte: &CteDef,
+        id: usize,
+        query: &Query,
+        parent: Option<usize>,
+    ) -> Result<LogicalQuery> {
         let tail = self.tail_of(query)?;
         if !tail.order_by.is_empty() {
             let what = "ORDER BY over UNION in recursive Common Table Expression";
@@ -60,8 +66,8 @@ impl Binder<'_> {
             ControlFlow::Continue(())
         });
         let seeds = match seeds {
-            (only, []) => self.body(only, None, TrailingClauses::default())?,
-            (first, rest) => self.set_operation(first, rest, None, &[])?,
+            (only, []) => self.body(only, parent, TrailingClauses::default())?,
+            (first, rest) => self.set_operation(first, rest, parent, &[])?,
         };
         let mut columns: Vec<ResultColumn> = seeds.columns.to_vec();
         for (at, column) in columns.iter_mut().enumerate() {
@@ -81,23 +87,12 @@ impl Binder<'_> {
                 column.name.clone_from(name);
             }
         }
-        let columns: Arc<[ResultColumn]> = columns.into();
-        self.ctes.push(CteDef {
-            working: Some((id, columns.clone())),
-            ..cte.clone()
-        });
-        let mut members = Vec::with_capacity(steps.len());
-        for step in steps {
-            let member = self.body(&step.operand, None, TrailingClauses::default())?;
-            if groups(&member) {
-                return Err(Error::cte_aggregates(&cte.name));
+        let members = loop {
+            let members = self.members(cte, (id, columns[..].into()), steps, parent)?;
+            if !self.env.options.sql_mode.is_strict() || !widen(&mut columns, &members) {
+                break members;
             }
-            if member.columns.len() != columns.len() {
-                return Err(Error::different_column_counts());
-            }
-            members.push(member);
-        }
-        self.ctes.pop();
+        };
         let body = LogicalBody::Recursive(Box::new(RecursiveQuery {
             id,
             anchor: seeds,
@@ -106,9 +101,56 @@ impl Binder<'_> {
         }));
         Ok(LogicalQuery {
             limit: tail.limit,
-            ..LogicalQuery::of(body, columns)
+            ..LogicalQuery::of(body, columns.into())
         })
     }
+
+    /// Binds the recursive members, which read the `working` table.
+    fn members(
+        &mut self,
+        cte: &CteDef,
+        working: (usize, Arc<[ResultColumn]>),
+        steps: &[SetOperation],
+        parent: Option<usize>,
+    ) -> Result<Vec<LogicalQuery>> {
+        let width = working.1.len();
+        self.ctes.push(CteDef {
+            working: Some(working),
+            ..cte.clone()
+        });
+        let mut members = Vec::with_capacity(steps.len());
+        for step in steps {
+            let member = self.body(&step.operand, parent, TrailingClauses::default())?;
+            if groups(&member) {
+                return Err(Error::cte_aggregates(&cte.name));
+            }
+            if member.columns.len() != width {
+                return Err(Error::different_column_counts());
+            }
+            members.push(member);
+        }
+        self.ctes.pop();
+        Ok(members)
+    }
+}
+
+/// Widens the integer and decimal columns that the values of a member may outgrow, and returns whether there were
+/// any. In strict mode, MySQL fails on such a value, but released versions returned it.
+fn widen(columns: &mut [ResultColumn], members: &[LogicalQuery]) -> bool {
+    let mut changed = false;
+    for (at, ResultColumn { field_type: ty, .. }) in columns.iter_mut().enumerate() {
+        let widest = match ty.tp {
+            TypeCode::NewDecimal => (ty.tp, 65),
+            tp if tp != TypeCode::LongLong && ty.is_integer() => (TypeCode::LongLong, 20),
+            _ => continue,
+        };
+        let fits = |given: &FieldType| given.tp == TypeCode::Null || ty.holds_all_of(given);
+        if (ty.tp, ty.flen) != widest && !members.iter().all(|member| fits(&member.columns[at].field_type)) {
+            (ty.tp, ty.flen) = widest;
+            changed = true;
+        }
+    }
+    changed
 }
 
 fn parts<'q>(body: &'q QueryBody, cte: &str) -> Result<RecursiveCteParts<'q>> {

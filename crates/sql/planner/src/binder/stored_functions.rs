@@ -56,7 +56,11 @@ impl Binder<'_> {
         };
         let typed = args.into_iter().zip(&function.parameters);
         let args: Vec<Expr> = typed
-            .map(|(arg, parameter)| arg.into_assignment(&parameter.field_type))
+            .map(|(arg, parameter)| {
+                self.env
+                    .type_parameters(|types| types.derive(&arg, Some(&parameter.field_type)));
+                arg.into_assignment(&parameter.field_type)
+            })
             .collect();
         let call = Arc::new(StoredFunctionCall {
             database: database.to_string(),

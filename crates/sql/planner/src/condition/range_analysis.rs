@@ -10,7 +10,7 @@ use ilmenite_plan::expr_analysis::is_fixed;
 use ilmenite_plan::{Interval, IntervalEndpoint, Slot, is_exact, like_prefix, pinned};
 use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
 
-use super::split_and;
+use super::conjuncts;
 
 /// A predicate converted to a union of intervals on one column.
 pub(crate) struct RangeMatch {
@@ -35,6 +35,38 @@ pub(crate) fn match_condition(
         eval,
     }
     .matched(condition)
+}
+
+/// Converts a short NOT IN on the column in `slot` to one union of intervals for each item, all of which a value must
+/// be in. The result is empty for other predicates. The predicate must be rechecked.
+pub(crate) fn match_exclusions(
+    condition: &Expr,
+    slot: Slot,
+    ty: &FieldType,
+    fixed: &dyn Fn(&Expr) -> bool,
+    eval: &EvalContext,
+) -> Vec<Vec<Interval>> {
+    const MAX_ITEMS: usize = 16;
+    let matcher = RangeMatcher {
+        slot,
+        ty,
+        fixed,
+        eval,
+    };
+    match (&condition.op, &condition.args[..]) {
+        (
+            Op::In {
+                negated: true,
+                comparers,
+                ..
+            },
+            [x, items @ ..],
+        ) if items.len() <= MAX_ITEMS && matcher.is(x) => {
+            let beside = |item| Some(matcher.outside(x, item, item)?.union);
+            items.iter().zip(comparers.iter()).filter_map(beside).collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// Matches predicates against one column during range analysis.
@@ -290,8 +322,7 @@ impl RangeMatcher<'_> {
     fn any_of(&self, branches: &[Expr]) -> Option<RangeMatch> {
         let (mut union, mut exact) = (Vec::new(), true);
         for branch in branches {
-            let mut parts = Vec::new();
-            split_and(branch.clone(), &mut parts);
+            let parts = conjuncts(branch);
             let mut matched = Vec::from_iter(parts.iter().filter_map(|part| self.matched(part)));
             exact &= parts.len() == 1 && matched.iter().all(|part| part.exact);
             let points = matched.iter().position(|part| pinned(&part.union).is_some());

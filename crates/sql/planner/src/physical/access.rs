@@ -1,12 +1,13 @@
 //! Access path selection: chooses whether a table is read by its clustered key or by a secondary index, and
 //! with which key ranges.
 
+mod branch_bounds;
 mod fallback_scan;
 mod fulltext;
 mod index_intersection;
 mod index_merge;
 mod key;
-mod keyset_pagination;
+mod key_bounds;
 mod nearest;
 mod possible_keys;
 mod skip_scan;
@@ -16,24 +17,23 @@ use std::cell::OnceCell;
 
 use ilmenite_catalog::{IndexInfo, TableInfo};
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Expr, Op, SubqueryUse};
+use ilmenite_expr::{Expr, Op};
 use ilmenite_plan::expr_analysis::walk;
 use ilmenite_plan::{
-    AccessPath, Candidate, ColumnBound, EntryReader, FulltextScan, PartitionedScan, ResolvedTable,
-    ScanDecoders, SearchDriver, Slot, TableScan, pinned,
+    AccessPath, Candidate, ColumnBound, EntryReader, FulltextScan, PartitionedScan, ProbedRange,
+    ResolvedTable, ScanDecoders, ScanForecast, SearchDriver, Slot, TableScan,
 };
 use ilmenite_table::Partitioner;
-use ilmenite_types::TypeCode;
 
 use super::candidates::best_of;
 use super::cardinality::SelectivityEstimator;
 use super::{Planner, cost};
-use crate::condition::is_volatile;
-use crate::condition::range_analysis::{RangeMatch, match_condition};
+use crate::condition::has_op;
 use crate::logical::block::QueryBlock;
 use crate::logical::source::Source;
 use crate::optimizer_switch::Optimization;
 use key::{AccessKey, KeyColumn, handle_slots, order_given};
+use key_bounds::KeyPredicateMatch;
 
 pub(crate) use fallback_scan::attach_fallback_scan;
 pub(crate) use fulltext::relevance_position;
@@ -99,6 +99,8 @@ pub(crate) struct CostedAccessPath {
     pub cost: f64,
     /// The access paths that were compared, including this path. Empty unless `PlanMode::weighs` is set.
     pub candidates: Vec<Candidate>,
+    /// The other paths that have bounds.
+    pub rivals: Vec<AccessPath>,
 }
 
 impl CostedAccessPath {
@@ -149,6 +151,7 @@ impl Planner<'_> {
         access.partitions = access.partitioned()?;
         let mut best: Option<(AccessKey<'_>, CostedAccessPath)> = None;
         let (mut by_key, mut candidates, mut chosen) = (false, Vec::new(), 0);
+        let mut rivals = Vec::new();
         for key in access.keys() {
             let Some(choice) = access.by_key(&key) else {
                 continue;
@@ -161,9 +164,13 @@ impl Planner<'_> {
                     .weighs
                     .then(|| choice.as_candidate(&source.alias, &key, request)),
             );
-            if best.as_ref().is_none_or(|(_, best)| choice.cost < best.cost) {
-                (best, chosen) = (Some((key, choice)), candidates.len());
-            }
+            let loser = if best.as_ref().is_none_or(|(_, best)| choice.cost < best.cost) {
+                chosen = candidates.len();
+                best.replace((key, choice)).map(|(_, loser)| loser)
+            } else {
+                Some(choice)
+            };
+            rivals.extend(loser.filter(|loser| loser.by_key).map(|loser| loser.path));
             // No index is cheaper than fetching one row by its clustered key.
             if is_one_stored_row && !self.env.mode.weighs {
                 break;
@@ -182,7 +189,8 @@ impl Planner<'_> {
         }
         Ok(CostedAccessPath {
             by_key,
-            branches: access.bounds_of_branches(&key, &best),
+            rivals,
+            branches: access.bounds_of_branches(&key, best.path.bounds()),
             partitions: access.partitions,
             candidates: best_of(candidates),
             ..best
@@ -190,7 +198,7 @@ impl Planner<'_> {
     }
 
     /// Builds the scan operator that reads a source's table by the chosen access path.
-    pub(crate) fn table_scan(&self, source_at: usize, choice: CostedAccessPath) -> Result<TableScan> {
+    pub(crate) fn table_scan(&self, source_at: usize, mut choice: CostedAccessPath) -> Result<TableScan> {
         let block = &self.block;
         let source = &block.sources[source_at];
         let table = source
@@ -198,6 +206,13 @@ impl Planner<'_> {
             .ok_or_else(|| Error::bug("cannot build a table scan for a source that is not a base table"))?;
         let columns = block.used_columns(source_at);
         let named = &source.hints.partitions;
+        for list in choice.filter.iter_mut().chain(&mut choice.index_filter) {
+            if list.is_long_list()
+                && (!has_op(list, |op| matches!(op, Op::Param(_))) || self.env.asks_for_values())
+            {
+                list.hash_list(&self.env.eval);
+            }
+        }
         let filter = &choice.filter;
         let mut readers = ScanDecoders::new(&table.info, &choice.path, named, &columns, block.width, filter)?;
         readers.branches = choice.branches;
@@ -237,6 +252,10 @@ impl Planner<'_> {
             scan_rows: choice.scan_rows,
             table_rows: (!is_asked_for).then_some(table.rows),
             statistics: table.statistics_of_use().map(|known| (known.clone(), table.rows)),
+            forecast: ScanForecast {
+                entries_per_row: choice.scan_rows / choice.rows.max(1e-3),
+                ..ScanForecast::default()
+            },
             readers,
             notes: self.env.mode.explains.then(|| self.scan_notes(source_at, table)),
         })
@@ -253,19 +272,6 @@ struct AccessPathSelector<'a> {
     estimate: Option<SelectivityEstimator<'a>>,
     rows_left: OnceCell<f64>,
     partitions: Option<Box<PartitionedScan>>,
-}
-
-/// The result of matching predicates against the columns of a key.
-struct KeyPredicateMatch {
-    /// The bounds on the leading columns of the key.
-    bounds: Vec<ColumnBound>,
-    /// The predicates that the key bounds do not fully enforce, and that must be rechecked as filters. Each
-    /// has a flag that is true if the row estimate for the bounds already includes the predicate's
-    /// selectivity.
-    residual: Vec<(Expr, bool)>,
-    /// Whether every key column is restricted to single values. If the key is unique, each combination of
-    /// values then matches at most one row.
-    points: bool,
 }
 
 impl<'a> AccessPathSelector<'a> {
@@ -374,7 +380,9 @@ impl<'a> AccessPathSelector<'a> {
             (Vec::new(), residual)
         };
         let part_read = in_pieces.map_or(1.0, |scan| scan.part_read(&bounds)).max(1e-6);
-        let within = self.rows_in(key, &bounds);
+        let within = self
+            .rows_in(key, &bounds)
+            .min(self.rows_in_branches(key, &bounds));
         let scan_rows = (within * part_read).max(within.min(1.0));
         let path = match key.index {
             None => AccessPath::Table { bounds, point },
@@ -396,8 +404,12 @@ impl<'a> AccessPathSelector<'a> {
             left = (rows / scan_rows).min(1.0);
             left_by_index = left_by_index.max(left);
         }
-        let conditions =
-            |filter: Vec<(Expr, bool)>| filter.into_iter().map(|(condition, _)| condition).collect();
+        let conditions = |filter: Vec<(&Expr, bool)>| {
+            filter
+                .into_iter()
+                .map(|(condition, _)| condition.clone())
+                .collect()
+        };
         let cost = self.cost(
             &path,
             scan_rows,
@@ -418,118 +430,11 @@ impl<'a> AccessPathSelector<'a> {
             ordered: wanted_satisfied,
             cost,
             candidates: Vec::new(),
+            rivals: Vec::new(),
             branches: Vec::new(),
             driver: None,
             intersected: Vec::new(),
         })
-    }
-
-    /// Derives bounds on the leading columns of the key from the range predicates on those columns.
-    ///
-    /// If `by_subqueries` is set, a bound may also use a subquery that runs before the table is read, either
-    /// once or for each outer row of the join.
-    fn bounded(&self, key: &AccessKey<'_>, conditions: &[Expr], by_subqueries: bool) -> KeyPredicateMatch {
-        if let Some(index) = key.index.filter(|index| index.spatial) {
-            return self.cells_bounded(index, conditions, by_subqueries);
-        }
-        let fixed = |expr: &Expr| self.is_known(expr, by_subqueries);
-        let mut used = vec![false; conditions.len()];
-        let mut counted = vec![false; conditions.len()];
-        // Whether each preceding key column is restricted to exactly one value. Only then is the key range
-        // guaranteed to enforce the predicates on the next column, so that they need no recheck.
-        let mut certain = true;
-        let mut bounds: Vec<ColumnBound> = Vec::new();
-        for &KeyColumn {
-            at: column, whole, ..
-        } in &key.columns
-        {
-            let ty = &self.table.info.columns[column].field_type;
-            if ty.array {
-                let at = self.request.source;
-                let Some(elements) = self.planner.elements_bound(at, column, conditions, &fixed) else {
-                    break;
-                };
-                let all = vec![vec![elements]];
-                bounds.push(ColumnBound { column, all });
-                certain = false;
-                continue;
-            }
-            let Some(slot) = self.source.slot_of(column) else {
-                break;
-            };
-            let mut all = Vec::new();
-            let mut tied = false;
-            for (at, condition) in conditions.iter().enumerate() {
-                let Some(RangeMatch { union, exact }) =
-                    match_condition(condition, slot, ty, &fixed, &self.planner.env.eval)
-                else {
-                    continue;
-                };
-                // A local time can map to two TIMESTAMP values when daylight saving time ends, so a TIMESTAMP
-                // predicate is rechecked as a filter.
-                let exact = exact && whole && ty.tp != TypeCode::Timestamp;
-                used[at] |= exact && certain;
-                counted[at] = true;
-                tied |= exact && pinned(&union) == Some(1);
-                all.push(union);
-            }
-            if all.is_empty() {
-                break;
-            }
-            let bound = ColumnBound { column, all };
-            let goes_on = whole && bound.pinned().is_some();
-            certain &= tied;
-            bounds.push(bound);
-            if !goes_on {
-                break;
-            }
-        }
-        let points = bounds.len() == key.columns.len()
-            && !bounds.is_empty()
-            && key.is_whole()
-            && bounds.iter().all(|bound| bound.points().is_some());
-        // Predicates that are not marked in `used` remain as filters. If a column has an equality and other
-        // predicates, the final key range may show only the equality. The others are still enforced, because
-        // their ranges are intersected with the equality, so they need no filter.
-        let left = conditions
-            .iter()
-            .zip(&counted)
-            .zip(&used)
-            .filter(|(_, used)| !**used);
-        KeyPredicateMatch {
-            residual: left
-                .map(|((condition, counted), _)| (condition.clone(), *counted))
-                .collect(),
-            bounds,
-            points,
-        }
-    }
-
-    /// Returns whether `expr` can be evaluated before this table is read, so that it can serve as a range
-    /// bound. It must not reference this table or a table that is joined later.
-    fn is_known(&self, expr: &Expr, by_subqueries: bool) -> bool {
-        let mut known = true;
-        walk(expr, &mut |node| {
-            known &= match &node.op {
-                Op::Column { slot, .. } => self
-                    .block
-                    .owners
-                    .get(*slot)
-                    .is_some_and(|owner| self.request.available & (1 << owner) != 0),
-                Op::Subquery { fixed, usage, .. } => {
-                    let available = self.request.available;
-                    let is_of_others = || self.planner.block.sources_of(node) & !available == 0;
-                    by_subqueries
-                        && match available {
-                            0 => *fixed,
-                            _ => !fixed && *usage == SubqueryUse::Scalar && is_of_others(),
-                        }
-                }
-                Op::Aggregate { .. } | Op::Window { .. } | Op::Row => false,
-                _ => true,
-            };
-        });
-        known && !is_volatile(expr)
     }
 
     /// Returns the slots of the columns whose full values are stored in every entry of the key.
@@ -589,14 +494,16 @@ impl<'a> AccessPathSelector<'a> {
         }
         let int_handle = key.index.is_none() && self.table.info.pk_is_handle;
         let values = |column| self.values_of(column);
-        cost::rows_in(stats, bounds, int_handle, values, &self.planner.env.eval)
+        let env = self.planner.env;
+        let rows = cost::rows_in(stats, bounds, int_handle, values, &env.eval);
+        ProbedRange::correct(env.probed, self.table.info.id, bounds, rows)
     }
 
     /// Returns the selectivity of the residual predicates. Predicates flagged as already counted in the
     /// estimate for the key bounds are skipped.
-    fn left_of(&self, filter: &[(Expr, bool)]) -> f64 {
+    fn left_of(&self, filter: &[(&Expr, bool)]) -> f64 {
         let uncounted = filter.iter().filter(|(_, counted)| !counted);
-        let uncounted = uncounted.map(|(condition, _)| condition);
+        let uncounted = uncounted.map(|(condition, _)| *condition);
         match &self.estimate {
             Some(estimate) => estimate.left(uncounted),
             None => cost::selectivity(uncounted),

@@ -8,7 +8,7 @@ use ilmenite_codec::RowDecoder;
 use ilmenite_codec::key::decode_record_handle;
 use ilmenite_expr::{CmpOp, Expr, Op};
 use ilmenite_plan::expr_analysis::{is_fixed, walk};
-use ilmenite_plan::{ColumnBound, Interval, ResolvedTable, Slot, part_within};
+use ilmenite_plan::{ColumnBound, Interval, ProbedRange, ResolvedTable, Slot, part_within};
 use ilmenite_stats::{ColumnStatistics, RetainedRow, TableStatistics};
 use ilmenite_table::{handle_layout, row_column};
 use ilmenite_types::Datum;
@@ -18,6 +18,8 @@ use crate::condition::is_volatile;
 use crate::condition::range_analysis::match_condition;
 use crate::context::PlanEnv;
 use crate::logical::source::Source;
+
+const SAMPLED_BRANCHES: usize = 16;
 
 /// A selectivity estimator for one table that has statistics.
 pub(crate) struct SelectivityEstimator<'a> {
@@ -115,9 +117,12 @@ impl<'a> SelectivityEstimator<'a> {
         };
         match &condition.op {
             Op::Or => {
-                let branches = condition.args.iter();
-                let left_out = branches.map(|branch| Some(1.0 - told(std::slice::from_ref(branch))?));
-                Some(1.0 - left_out.product::<Option<f64>>()?)
+                // A long list is estimated from a sample of its branches.
+                let step = condition.args.len().div_ceil(SAMPLED_BRANCHES);
+                let sample = condition.args.iter().step_by(step);
+                let scale = condition.args.len() as f64 / sample.len() as f64;
+                let left_out = sample.map(|branch| Some(1.0 - told(std::slice::from_ref(branch))?));
+                Some(1.0 - left_out.product::<Option<f64>>()?.powf(scale))
             }
             Op::And => told(&condition.args),
             Op::Not => Some(1.0 - told(&condition.args)?),
@@ -175,7 +180,9 @@ impl<'a> SelectivityEstimator<'a> {
     /// Returns whether the predicate can be evaluated at planning time from this table's columns alone. If
     /// so, adds the slots that it reads to `slots`.
     fn reads_only(&self, condition: &Expr, slots: &mut Vec<Slot>) -> bool {
-        let mut only = !is_volatile(condition)
+        // Without hashing, a long OR costs too much to evaluate on the sample.
+        let mut only = !(condition.is_long_list() && matches!(condition.op, Op::Or))
+            && !is_volatile(condition)
             && !condition.has_outer()
             && !condition.may_wait()
             && !condition.may_be_long()
@@ -201,13 +208,22 @@ impl<'a> SelectivityEstimator<'a> {
         let mut part = 1.0;
         let mut pinned = Vec::new();
         for bound in bounds {
-            let of_column = self.part_of(bound);
+            let of_column = self.corrected(std::slice::from_ref(bound), self.part_of(bound));
             match bound.pinned() {
                 Some(_) => pinned.push((self.table.info.columns[bound.column].id, of_column)),
                 None => part *= of_column,
             }
         }
-        part * self.pinned_together(&pinned)
+        self.corrected(bounds, part * self.pinned_together(&pinned))
+    }
+
+    /// Corrects the selectivity of `bounds` by the key ranges that have been probed.
+    fn corrected(&self, bounds: &[ColumnBound], part: f64) -> f64 {
+        if self.env.probed.is_empty() || bounds.is_empty() {
+            return part;
+        }
+        let rows = self.table.rows.max(1.0);
+        (ProbedRange::correct(self.env.probed, self.table.info.id, bounds, part * rows) / rows).min(1.0)
     }
 
     /// Returns the combined selectivity of equality predicates on several columns, given the selectivity of

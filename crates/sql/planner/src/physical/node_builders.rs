@@ -1,7 +1,9 @@
 //! Helpers that add common operators, such as filter, projection, sort and limit, on top of a plan.
 
+use std::sync::Arc;
+
 use ilmenite_expr::{Comparer, Expr};
-use ilmenite_plan::{Limit, Node, NodeKind, SortKey, Union, expr_text};
+use ilmenite_plan::{EarlyEnd, JoinMethod, Limit, Node, NodeKind, SortKey, TableScan, Union, expr_text};
 use ilmenite_types::{FieldType, TypeCode};
 
 use super::cost;
@@ -33,25 +35,47 @@ const FEW_ROWS: u64 = 1000;
 
 pub(crate) fn limited(mut input: Node, limit: Limit) -> Node {
     let rows = limit.known_rows.map_or(input.rows, |n| input.rows.min(n as f64));
-    if limit.known_rows.is_some_and(|rows| rows <= FEW_ROWS) {
-        prefer_early_rows(&mut input);
+    if let Some(rows) = limit.known_rows.filter(|rows| *rows <= FEW_ROWS) {
+        prefer_early_rows(&mut input, rows);
     }
     let input = Box::new(input);
     Node::new(rows, NodeKind::Limit { input, limit })
 }
 
-/// Sets `returns_rows_early` on the joins whose output streams up to `node` without passing through a
-/// blocking operator.
-pub(crate) fn prefer_early_rows(node: &mut Node) {
+/// Tunes the joins and scans whose output streams up to `node` for a reader that needs only its first `rows` rows.
+pub(crate) fn prefer_early_rows(node: &mut Node, rows: u64) {
+    // The first batch of a scan does not trust an estimate that many rows will be discarded.
+    let max_first_batch = rows.saturating_mul(2).max(8);
+    expect_early_end(node, rows as f64, max_first_batch as usize);
+}
+
+fn expect_early_end(node: &mut Node, rows: f64, max_first_batch: usize) {
+    let own_rows = node.rows.max(1e-3);
+    let of_input = |input: &mut Node| {
+        let needed = rows * (input.rows / own_rows).max(1.0);
+        expect_early_end(input, needed, max_first_batch);
+    };
     match &mut node.kind {
-        NodeKind::Filter { input, .. } | NodeKind::Project { input, .. } | NodeKind::Cut { input, .. } => {
-            prefer_early_rows(input);
-        }
-        NodeKind::Derived(derived) => prefer_early_rows(&mut derived.query.root),
-        NodeKind::SemiJoin(join) => prefer_early_rows(&mut join.input),
+        NodeKind::Filter { input, .. }
+        | NodeKind::Project { input, .. }
+        | NodeKind::Cut { input, .. }
+        | NodeKind::Distinct { input, .. } => of_input(input),
+        NodeKind::Derived(derived) => of_input(&mut derived.query.root),
+        NodeKind::SemiJoin(join) => of_input(&mut join.input),
+        NodeKind::Union(union) | NodeKind::IndexMerge(union) => union.inputs.iter_mut().for_each(of_input),
         NodeKind::Join(join) => {
             join.returns_rows_early = true;
-            prefer_early_rows(&mut join.left);
+            of_input(&mut join.left);
+            if matches!(join.method, JoinMethod::Index) && join.right.rows > rows {
+                expect_early_end(&mut join.right, rows, max_first_batch);
+            }
+        }
+        NodeKind::Table(scan) => {
+            if let Some(TableScan { forecast, .. }) = Arc::get_mut(scan) {
+                let entries = rows * forecast.entries_per_row.max(1.0);
+                let first_batch = ((entries * 1.25) as usize).saturating_add(1).min(max_first_batch);
+                forecast.early_end = Some(EarlyEnd { first_batch, entries });
+            }
         }
         _ => {}
     }

@@ -67,6 +67,7 @@ impl<'p> Planner<'p> {
             values: Vec::new(),
             arrays: Vec::new(),
             ordered_by: None,
+            sorted_groups: Vec::new(),
             predicates: Vec::new(),
         }
     }

@@ -13,7 +13,8 @@ mod scan_order;
 mod windows;
 
 use ilmenite_error::Result;
-use ilmenite_plan::{Limit, Node, ResultColumn};
+use ilmenite_expr::Expr;
+use ilmenite_plan::{JoinKind, JoinMethod, Limit, Node, NodeKind, ResultColumn};
 
 use super::Planner;
 use super::access::attach_fallback_scan;
@@ -38,10 +39,15 @@ impl Planner<'_> {
             _ => None,
         };
         let (mut node, ordered) = self.read(&mut clauses, limit.as_ref())?;
+        if clauses.distinct && !clauses.grouped && clauses.windows.is_empty() {
+            let read = clauses.items.iter().chain(&clauses.having);
+            self.stop_at_first_match(&mut node, read.chain(clauses.order.iter().map(|(key, _)| key)));
+        }
         if clauses.limit_is_optional && !ordered {
             clauses.order.clear();
             limit = None;
         }
+        let sorted_keys = self.sorted_groups.len().min(clauses.order.len());
         if clauses.grouped {
             (node, self.block.width) = self.group(node, &mut clauses)?;
         }
@@ -49,9 +55,34 @@ impl Planner<'_> {
             attach_fallback_scan(&mut node, scan);
         }
         node = filter(node, std::mem::take(&mut clauses.having));
+        if let Some(limit) = limit.as_ref().filter(|_| sorted_keys > 0) {
+            node = scan_order::leading(node, &clauses.order[..sorted_keys], limit, false);
+        }
         if !clauses.windows.is_empty() {
             (node, self.block.width) = self.windowed(node, self.block.width, &mut clauses)?;
         }
         self.shape(node, clauses, columns, limit, ordered)
+    }
+
+    /// Turns the last index join of a DISTINCT query into a semi-join if the expressions that are `read` afterwards
+    /// do not need its right side, because further matches would only repeat a row.
+    fn stop_at_first_match<'e>(&self, node: &mut Node, mut read: impl Iterator<Item = &'e Expr>) {
+        let join = match &mut node.kind {
+            NodeKind::Leading { input, .. } => return self.stop_at_first_match(input, read),
+            NodeKind::Join(join) => join,
+            _ => return,
+        };
+        let right = join
+            .right_slots
+            .iter()
+            .fold(0, |right, slot| right | 1 << self.block.owners[*slot]);
+        if join.kind == JoinKind::Inner
+            && matches!(join.method, JoinMethod::Index)
+            && !self.block.has_locks()
+            && !join.conditions.iter().any(Expr::is_volatile)
+            && read.all(|expr| self.block.sources_of(expr) & right == 0 && !expr.is_volatile())
+        {
+            join.kind = JoinKind::Semi;
+        }
     }
 }

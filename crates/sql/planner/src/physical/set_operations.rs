@@ -1,9 +1,9 @@
 //! Plans UNION, EXCEPT, INTERSECT and recursive CTEs.
 
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Comparer, Expr, assigned, coerced};
+use ilmenite_expr::{Comparer, Expr, assigned, checked, coerced};
 use ilmenite_plan::{Node, NodeKind, QueryPlan, RecursiveCtePlan, ResultColumn, SetKind, SetOp, Union};
-use ilmenite_types::TypeCode;
+use ilmenite_types::{FieldType, TypeCode};
 
 use super::Planner;
 use super::node_builders::project;
@@ -56,7 +56,8 @@ impl Planner<'_> {
         let mut inputs = Vec::with_capacity(members.len());
         for member in members {
             let plan = self.plan_input(member)?;
-            inputs.push(converted_with(plan, columns, stored_value));
+            let convert = |at: usize, expr| stored_value(expr, &columns[at], &seeds.columns[at].field_type);
+            inputs.push(converted_with(plan, convert));
         }
 
         let rows = inputs.iter().map(|input| input.rows).sum();
@@ -160,7 +161,7 @@ impl SetOpSubplan {
 
 /// Returns a branch's plan with each column converted to the result type of the set operation.
 fn converted(branch: QueryPlan, columns: &[ResultColumn]) -> Node {
-    converted_with(branch, columns, cast_value)
+    converted_with(branch, |at, expr| cast_value(expr, &columns[at]))
 }
 
 fn cast_value(expr: Expr, column: &ResultColumn) -> Expr {
@@ -170,8 +171,9 @@ fn cast_value(expr: Expr, column: &ResultColumn) -> Expr {
     }
 }
 
-/// Converts a value of a recursive member. A number or time must fit the anchor's type, as in an INSERT.
-fn stored_value(expr: Expr, column: &ResultColumn) -> Expr {
+/// Converts a value of a recursive member. A number or time must fit the column's type, as in an INSERT. If
+/// that type was widened, a number that does not fit the `anchor` raises a warning.
+fn stored_value(expr: Expr, column: &ResultColumn, anchor: &FieldType) -> Expr {
     let ty = &column.field_type;
     match ty.is_string()
         || matches!(
@@ -179,24 +181,14 @@ fn stored_value(expr: Expr, column: &ResultColumn) -> Expr {
             TypeCode::Null | TypeCode::Json | TypeCode::Double | TypeCode::Timestamp
         ) {
         true => cast_value(expr, column),
-        false => assigned(expr, ty, &column.name),
+        false if (ty.tp, ty.flen) == (anchor.tp, anchor.flen) => assigned(expr, ty, &column.name),
+        false => checked(assigned(expr, ty, &column.name), anchor, &column.name),
     }
 }
 
-fn converted_with(
-    branch: QueryPlan,
-    columns: &[ResultColumn],
-    convert: fn(Expr, &ResultColumn) -> Expr,
-) -> Node {
-    let given = branch
-        .columns
-        .iter()
-        .enumerate()
-        .map(|(at, column)| column.value(at));
-    let exprs: Vec<Expr> = given
-        .zip(columns)
-        .map(|(expr, column)| convert(expr, column))
-        .collect();
+fn converted_with(branch: QueryPlan, convert: impl Fn(usize, Expr) -> Expr) -> Node {
+    let given = branch.columns.iter().enumerate();
+    let exprs = Vec::from_iter(given.map(|(at, column)| convert(at, column.value(at))));
     if exprs.iter().all(|expr| expr.args.is_empty()) {
         return branch.root;
     }

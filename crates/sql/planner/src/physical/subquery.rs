@@ -115,8 +115,8 @@ impl Planner<'_> {
             .map(|query| self.plan_decorrelated(*query, &plan))
             .transpose()?;
         let query = copy.filter(|_| work(&plan.root) > PER_ROW_ALTERNATIVE_MIN_ROWS);
-        if enough.is_some() {
-            prefer_early_rows(&mut plan.root);
+        if let Some(rows) = enough {
+            prefer_early_rows(&mut plan.root, rows);
         }
         let width = plan.columns.len();
         for plan in keyed.iter_mut().map(|keyed| &mut keyed.plan).chain([&mut plan]) {

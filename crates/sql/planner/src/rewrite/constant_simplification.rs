@@ -2,11 +2,11 @@
 //! optional filter as `? IS NULL OR a = ?`.
 
 use ilmenite_error::Result;
-use ilmenite_expr::{Expr, Op};
+use ilmenite_expr::{Coercibility, Expr, Op};
 use ilmenite_plan::expr_analysis::walk;
 
 use crate::condition::{all_of, branches_of, either, is_volatile, split_and};
-use crate::context::{PlanEnv, PlanMode};
+use crate::context::PlanEnv;
 use crate::logical::LogicalPlan;
 
 pub(super) fn apply(plan: &mut LogicalPlan, env: &PlanEnv<'_>) -> Result<bool> {
@@ -51,16 +51,23 @@ fn simplify(open: &mut Vec<Expr>, env: &PlanEnv<'_>) -> bool {
 /// Returns whether the predicate is true, if that is the same for every execution of the plan and
 /// evaluating the predicate raises no error or warning.
 fn truth_of(env: &PlanEnv<'_>, condition: &Expr) -> Option<bool> {
-    fn is_given(expr: &Expr, mode: PlanMode) -> bool {
-        match expr.op {
-            Op::Param(_) => !mode.keep && !mode.describing,
-            Op::Const { .. } | Op::IsNull { .. } | Op::Not | Op::CompareInt(_) | Op::Compare(..) => {
-                expr.args.iter().all(|arg| is_given(arg, mode))
+    /// Returns whether a constant condition depends on the value of a parameter, or `None` for other conditions.
+    fn needs_values(expr: &Expr) -> Option<bool> {
+        match (&expr.op, &expr.args[..]) {
+            // A cached plan is valid only for parameters of the same types, and NULL has its own. The variables of
+            // stored programs have declared types.
+            (Op::IsNull { .. }, [x]) if matches!(x.op, Op::Param(_)) => {
+                Some(x.coercibility() == Coercibility::Implicit)
             }
-            _ => false,
+            (Op::Param(_), _) => Some(true),
+            (Op::Const { .. } | Op::IsNull { .. } | Op::Not | Op::CompareInt(_) | Op::Compare(..), args) => {
+                args.iter()
+                    .try_fold(false, |needs, arg| Some(needs | needs_values(arg)?))
+            }
+            _ => None,
         }
     }
-    if !is_given(condition, env.mode) {
+    if needs_values(condition)? && !env.asks_for_values() {
         return None;
     }
     let eval = &env.eval;

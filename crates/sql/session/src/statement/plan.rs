@@ -7,11 +7,12 @@ use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{LONG_BYTES, compute_blocking};
 use ilmenite_expr::EvalContext;
 use ilmenite_parser::sql::Statement;
-use ilmenite_plan::PlannedStatement;
+use ilmenite_plan::{PlannedStatement, ProbedRange};
 use ilmenite_planner::{PlanEnv, PlanMode};
 use ilmenite_store::Timestamp;
 
 use super::eval_context::build_options;
+use super::index_probes;
 use super::select_into::plan_assignments;
 use super::tables::{PlanView, StatementTables};
 use crate::context::SessionContext;
@@ -36,8 +37,7 @@ pub fn is_dml(statement: &Statement) -> bool {
     !matches!(statement, Statement::Query(_))
 }
 
-/// Plans a statement that will read at `read_ts`. The planner checks for interruption but never yields, so a
-/// long statement is planned off the async runtime.
+/// Plans a statement that will read at `read_ts`, and plans it again if a probe refutes an estimate.
 pub async fn plan(
     ctx: &SessionContext,
     statement: &Statement,
@@ -45,6 +45,34 @@ pub async fn plan(
     eval: &EvalContext,
     read_ts: Timestamp,
     mode: PlanMode,
+) -> Result<PlannedStatement> {
+    let planned = plan_with(ctx, statement, tables, eval, (read_ts, mode), &[]).await?;
+    let store = &ctx.engine.store;
+    let probes = index_probes::due(store, &planned);
+    if probes.is_empty() || mode.describing {
+        return Ok(planned);
+    }
+    // The futures are boxed so that they do not enlarge the future of every short statement.
+    let probed = Box::pin(index_probes::underestimated(store, probes, !mode.keep, eval)).await;
+    if probed.is_empty() {
+        return Ok(planned);
+    }
+    // The planning warnings have been raised already.
+    let warnings = eval.warnings.mark();
+    let planned = Box::pin(plan_with(ctx, statement, tables, eval, (read_ts, mode), &probed)).await;
+    eval.warnings.back_to(&warnings);
+    planned
+}
+
+/// Runs the planner. It checks for interruption but never yields, so a long statement is planned off the async
+/// runtime.
+async fn plan_with(
+    ctx: &SessionContext,
+    statement: &Statement,
+    tables: &StatementTables,
+    eval: &EvalContext,
+    (read_ts, mode): (Timestamp, PlanMode),
+    probed: &[ProbedRange],
 ) -> Result<PlannedStatement> {
     if tables.rows_since(ctx.txn.mode(&ctx.vars)) > read_ts.0 {
         return Err(Error::table_changed());
@@ -55,7 +83,8 @@ pub async fn plan(
     };
     let plan_of = |statement: &Statement| {
         let (began, view) = (Instant::now(), PlanView::new(ctx, tables));
-        let env = PlanEnv::new(&view, build_options(ctx), eval.clone(), read_ts, mode);
+        let mut env = PlanEnv::new(&view, build_options(ctx), eval.clone(), read_ts, mode);
+        env.probed = probed;
         let mut planned = ilmenite_planner::plan(env, statement);
         if let Ok(planned) = &mut planned
             && !ctx.program_state.frame.into_targets.is_empty()

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use ilmenite_catalog::PinOutcome;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome};
-use ilmenite_expr::{EvalContext, TextForm};
+use ilmenite_expr::{EvalContext, ParameterTypes, TextForm};
 use ilmenite_parser::sql::Statement;
 use ilmenite_plan::{PlannedStatement, PlannedStatementKind, ResultColumn};
 use ilmenite_planner::{OptimizerSwitches, PlanMode};
@@ -142,19 +142,21 @@ impl Settings {
 /// other nodes have added rows. Writes on this node expire the plan immediately.
 const PLAN_AGE: Duration = Duration::from_secs(30);
 
-/// Returns a statement's result columns for `COM_STMT_PREPARE`. The statement is validated as far as possible
-/// without parameter values.
+/// Returns a statement's result columns and the types of its parameters, for `COM_STMT_PREPARE`. The statement is
+/// validated as far as possible without parameter values.
 pub fn describe<'a>(
     ctx: &'a mut SessionContext,
     statement: &'a Statement,
-) -> BoxFuture<'a, Result<Arc<[ResultColumn]>>> {
+) -> BoxFuture<'a, Result<(Arc<[ResultColumn]>, ParameterTypes)>> {
     Box::pin(async move {
         let result = describe_inner(ctx, statement).await;
         ctx.txn.statement_done();
-        Ok(match result?.0.kind {
+        let (planned, _) = result?;
+        let columns = match planned.kind {
             PlannedStatementKind::Query { plan, .. } => plan.columns,
             _ => Arc::default(),
-        })
+        };
+        Ok((columns, planned.parameter_types))
     })
 }
 

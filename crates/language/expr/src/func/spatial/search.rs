@@ -29,7 +29,7 @@ const MEETING: [&str; 12] = [
 ];
 
 /// A requirement that a column meets another geometry, or is within a distance of it.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct SpatialSearch {
     /// The call of the predicate or the distance function.
     pub call: Expr,

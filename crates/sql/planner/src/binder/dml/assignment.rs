@@ -92,7 +92,9 @@ pub(super) fn value(
     if !binder.blocks[level].aggregates.is_empty() {
         return Err(Error::invalid_group_func());
     }
-    Ok(Some(expr.into_assignment(&table.info.columns[column].field_type)))
+    let ty = &table.info.columns[column].field_type;
+    binder.env.type_parameters(|types| types.derive(&expr, Some(ty)));
+    Ok(Some(expr.into_assignment(ty)))
 }
 
 /// Returns error 3105 if the column is generated, because a generated column cannot be assigned a value.

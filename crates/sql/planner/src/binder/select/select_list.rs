@@ -152,7 +152,10 @@ impl Binder<'_> {
             let source = &sources[source];
             (source.alias.clone(), source.column(column).0.to_owned())
         });
-        self.env.stars.borrow_mut().push(WildcardExpansion {
+        // Some queries are bound more than once.
+        let mut stars = self.env.stars.borrow_mut();
+        stars.retain(|star| star.place != span.range());
+        stars.push(WildcardExpansion {
             place: span.range(),
             columns: named.collect(),
         });

@@ -49,7 +49,7 @@ impl AccessPathSelector<'_> {
         let filter: Vec<Expr> = filter.cloned().collect();
         let others = filter
             .iter()
-            .map(|other| (other.clone(), sole_relevance(other) == Some(slot)));
+            .map(|other| (other, sole_relevance(other) == Some(slot)));
         let left = self.left_of(&others.collect::<Vec<_>>());
         let scan_rows = match restricted {
             Some(_) => (self.table.rows / cost::VALUES).max(1.0),
@@ -84,6 +84,7 @@ impl AccessPathSelector<'_> {
             ordered,
             ordered_by_partition: false,
             cost,
+            rivals: Vec::new(),
             candidates: Vec::from_iter(candidate),
         })
     }

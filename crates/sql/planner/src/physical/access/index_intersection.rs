@@ -109,6 +109,7 @@ pub(super) fn scan_of_entries(
         scan_rows: entries,
         table_rows: None,
         statistics: None,
+        forecast: Default::default(),
         notes: None,
     })
 }

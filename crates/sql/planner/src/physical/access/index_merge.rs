@@ -6,7 +6,7 @@ use ilmenite_error::Result;
 use ilmenite_expr::{Expr, Op};
 
 use super::{AccessRequest, CostedAccessPath};
-use crate::condition::{all_of, branches_of};
+use crate::condition::{all_of, borrowed_branches, branches_of};
 use crate::optimizer_switch::Optimization;
 use crate::physical::{Planner, cost};
 
@@ -68,12 +68,12 @@ impl Planner<'_> {
     }
 
     fn by_branches(&self, request: &AccessRequest<'_>, at: usize) -> Result<Option<TableAccessPlan>> {
+        if borrowed_branches(&request.conditions[at]).len() > MAX_BRANCHES {
+            return Ok(None);
+        }
         let mut others = request.conditions.to_vec();
         let or = others.remove(at);
         let branches = branches_of(&or);
-        if branches.len() > MAX_BRANCHES {
-            return Ok(None);
-        }
         let (mut choices, mut before) = (Vec::new(), Vec::new());
         for branch in branches {
             let conditions = [&branch[..], &others].concat();

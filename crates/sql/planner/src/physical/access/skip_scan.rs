@@ -6,11 +6,13 @@ use std::sync::Arc;
 use ilmenite_catalog::{ColumnId, IndexInfo, TableInfo};
 use ilmenite_error::Result;
 use ilmenite_expr::{AggregateKind, Expr, Op};
-use ilmenite_plan::{AccessPath, EvalRequirements, Node, NodeKind, SkipScanSpec};
+use ilmenite_plan::expr_analysis::is_fixed;
+use ilmenite_plan::{AccessPath, ColumnBound, EvalRequirements, Interval, Node, NodeKind, SkipScanSpec};
 
 use super::AccessRequest;
 use super::key::AccessKey;
 use crate::condition::keeps_groups;
+use crate::condition::range_analysis::match_condition;
 use crate::optimizer_switch::Optimization;
 use crate::physical::node_builders::one_after_another;
 use crate::physical::{Planner, cost};
@@ -25,6 +27,8 @@ struct SkipScanGrouping {
     shown: usize,
     /// An additional column that is used only as the argument of MIN or MAX.
     extreme: Option<usize>,
+    /// The bound on that column, if a predicate restricts it.
+    within: Option<ColumnBound>,
     /// One entry for each scan of the table: `true` for a reverse scan that finds the last row of each group,
     /// and `false` for a forward scan that finds the first row.
     ends: Vec<bool>,
@@ -139,18 +143,31 @@ impl Planner<'_> {
         // distinct count of the GROUP BY or DISTINCT columns. Even narrow key ranges may contain all of their
         // values.
         let count = shown.max(all * (choice.scan_rows / table.rows.max(1.0)).min(1.0));
-        if !is_by_it || choice.path.is_point() || cost::skipped(count) >= most {
+        let seeks = count * if groups.within.is_some() { 2.0 } else { 1.0 };
+        if !is_by_it || choice.path.is_point() || cost::skipped(seeks) >= most {
             return Ok(None);
         }
         let may_be_null = |at: usize| !table.info.columns[at].field_type.is_not_null();
         let skip = SkipScanSpec {
             columns: groups.columns.len(),
-            past_nulls: !reverse && groups.extreme.is_some_and(may_be_null),
+            past_nulls: !reverse && groups.within.is_none() && groups.extreme.is_some_and(may_be_null),
+            within: groups.within.clone(),
         };
         let rows = choice.rows.min(count);
         let mut scan = self.table_scan(source, choice)?;
         (scan.skip, scan.reverse, scan.scan_rows) = (Some(skip), reverse, scan.scan_rows.min(count));
         Ok(Some(Node::new(rows, NodeKind::Table(Arc::new(scan)))))
+    }
+
+    /// Returns the intervals to which a predicate restricts the first of the columns that it `reads`, if they exclude
+    /// NULL.
+    fn range_of_extreme(&self, source: usize, condition: &Expr, reads: &[usize]) -> Option<Vec<Interval>> {
+        let (source, column) = (&self.block.sources[source], *reads.first()?);
+        let ty = &source.table()?.info.columns[column].field_type;
+        let union = match_condition(condition, source.slot_of(column)?, ty, &is_fixed, &self.env.eval)?.union;
+        let has_null =
+            |part: &Interval| matches!(part, Interval::Null | Interval::Point { null_safe: true, .. });
+        (!union.iter().any(has_null)).then_some(union)
     }
 
     /// Analyzes the grouping of the query for a loose index scan. Returns `None` if the result depends on
@@ -165,6 +182,7 @@ impl Planner<'_> {
             columns: Vec::new(),
             shown: 0,
             extreme: None,
+            within: None,
             ends: Vec::new(),
         };
         groups.add(keys.iter().map(|key| column_of(key)).collect::<Option<_>>()?);
@@ -187,6 +205,8 @@ impl Planner<'_> {
             }
         }
         groups.shown = groups.columns.len();
+        extremes.retain(|(column, _)| !groups.columns.contains(column));
+        let (bounded, mut ranges) = (extremes.first().map(|(column, _)| *column), Vec::new());
         for condition in request.conditions {
             if condition.is_volatile()
                 || !keeps_groups(condition)
@@ -196,12 +216,22 @@ impl Planner<'_> {
             }
             let mut read = Vec::new();
             self.block.columns_read(request.source, condition, &mut read);
-            groups.add(read);
+            let is_extreme = |column: &usize| extremes.first().is_some_and(|(extreme, _)| extreme == column);
+            match self
+                .range_of_extreme(request.source, condition, &read)
+                .filter(|_| read.iter().all(is_extreme))
+            {
+                Some(union) => ranges.push(union),
+                None => groups.add(read),
+            }
         }
         extremes.retain(|(column, _)| !groups.columns.contains(column));
         extremes.sort_unstable();
         extremes.dedup();
         groups.extreme = extremes.first().map(|(column, _)| *column);
+        groups.within = (groups.extreme)
+            .filter(|column| Some(*column) == bounded && !ranges.is_empty())
+            .map(|column| ColumnBound { column, all: ranges });
         groups.ends = match groups.extreme {
             Some(_) => extremes.iter().map(|(_, is_last)| *is_last).collect(),
             None => vec![false],

@@ -36,12 +36,12 @@ impl AccessPathSelector<'_> {
 
     /// Uses only one predicate, because a row may satisfy two of them in different cells. It prefers one that
     /// joins, and all remain as filters.
-    pub(super) fn cells_bounded(
+    pub(super) fn cells_bounded<'c>(
         &self,
         index: &IndexInfo,
-        conditions: &[Expr],
+        conditions: &'c [Expr],
         by_subqueries: bool,
-    ) -> KeyPredicateMatch {
+    ) -> KeyPredicateMatch<'c> {
         let column = index.columns[0].offset;
         let searches = conditions.iter().enumerate().filter_map(|(at, condition)| {
             Some((at, SpatialSearch::of(condition, self.source.slot_of(column)?)?))
@@ -56,11 +56,7 @@ impl AccessPathSelector<'_> {
         });
         KeyPredicateMatch {
             bounds: Vec::from_iter(bound),
-            residual: conditions
-                .iter()
-                .cloned()
-                .zip((0..).map(|at| Some(at) == used))
-                .collect(),
+            residual: conditions.iter().zip((0..).map(|at| Some(at) == used)).collect(),
             points: false,
         }
     }

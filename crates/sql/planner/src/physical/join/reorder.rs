@@ -250,7 +250,9 @@ impl Planner<'_> {
                 )?;
                 // Set `returns_rows_early` on the join to select the row-at-a-time index join, which is the
                 // only form of index join that preserves the required row order.
-                first.iter().for_each(|_| prefer_early_rows(&mut node));
+                first
+                    .iter()
+                    .for_each(|(_, rows)| prefer_early_rows(&mut node, *rows));
                 node
             }
             Some(ReorderInput::Unit(unit)) => match self.query_of(&unit) {

@@ -84,7 +84,14 @@ impl Planner<'_> {
         let (rows, ordered, ordered_by_partition) =
             (choice.rows, choice.ordered, choice.ordered_by_partition);
         let candidates = std::mem::take(&mut choice.candidates);
+        let rivals = std::mem::take(&mut choice.rivals);
         let mut scan = self.table_scan(request.source, choice)?;
+        // Besides a rival, an underestimate can beat another join order, or a key that needs no sort.
+        let has_beaten =
+            !rivals.is_empty() || self.block.sources.len() > 1 || (!ordered && request.limit.is_some());
+        if has_beaten && !scan.path.bounds().is_empty() && !scan.path.is_point() {
+            scan.forecast.rivals = Some(rivals);
+        }
         if let Some(notes) = &mut scan.notes {
             notes.provides_order = ordered && !request.order.is_empty();
         }

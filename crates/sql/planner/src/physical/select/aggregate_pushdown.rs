@@ -34,6 +34,7 @@ impl Planner<'_> {
     /// number of groups.
     pub(crate) fn aggregated(&self, aggregate: Aggregate, rows: f64) -> Result<Node> {
         if matches!(aggregate.input.kind, NodeKind::Join(_))
+            && aggregate.sorted_by.is_empty()
             && self.env.may(Optimization::PartialAggregation)
             && let Some(parts) = aggregate
                 .calls
@@ -205,6 +206,7 @@ fn in_two_steps(
         keys: keys.into_iter().map(|(_, key)| key).collect(),
         calls: first_step,
         firsts: Vec::new(),
+        sorted_by: Vec::new(),
         fallback_scan: None,
     };
     *left = project(Node::new(groups, NodeKind::Aggregate(Box::new(partial))), row);

@@ -87,6 +87,7 @@ impl Planner<'_> {
             keys: grouped_by,
             calls,
             firsts,
+            sorted_by: std::mem::take(&mut self.sorted_groups),
             fallback_scan: None,
         };
         let width = key_count + call_count + aggregate.firsts.len();

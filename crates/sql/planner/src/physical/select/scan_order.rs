@@ -10,11 +10,15 @@ use crate::logical::join_tree::FromTree;
 use crate::logical::query::BoundSelect;
 use crate::optimizer_switch::Optimization;
 use crate::physical::access::{AccessRequest, relevance_position};
+use crate::physical::join::unit::FromPlan;
 use crate::physical::node_builders::{filter, limited, one_after_another, prefer_early_rows, sort_key};
 use crate::physical::{Planner, cost};
 
 /// The maximum number of columns in a key. No longer ORDER BY prefix needs to be tried.
 const MAX_COLUMNS: usize = 17;
+
+/// The assumed number of groups that must be computed for one that satisfies HAVING.
+const GROUPS_PER_RESULT: u64 = 10;
 
 /// A prefix of the ORDER BY keys whose order a key of one table provides.
 struct OrderPrefix {
@@ -34,7 +38,7 @@ impl Planner<'_> {
             return Ok((filter(dual, conditions), false));
         };
         let may_stop = clauses.having.is_empty();
-        let limit = limit.filter(|_| may_stop);
+        let limit = limit.filter(|_| may_stop || (clauses.grouped && !clauses.distinct));
         let beginning = match limit {
             Some(limit) => self.beginning(clauses, &conditions, limit)?,
             None => None,
@@ -52,15 +56,18 @@ impl Planner<'_> {
         }
         if let (Some(limit), Some(beginning)) = (limit, beginning) {
             self.may_lose_rows = true;
-            let joined = self.plan_from(tree, conditions, &beginning.order, Some(beginning.rows))?;
-            return Ok((
-                if joined.ordered {
-                    leading(joined.node, clauses, &beginning, limit)
-                } else {
-                    joined.node
-                },
-                false,
-            ));
+            let FromPlan { mut node, ordered } =
+                self.plan_from(tree, conditions, &beginning.order, Some(beginning.rows))?;
+            if ordered && may_stop {
+                prefer_early_rows(&mut node, beginning.rows);
+                let rows = node.rows.min(beginning.rows as f64);
+                node = leading(node, &beginning.keys, limit, !clauses.one_by_one());
+                node.rows = rows;
+            } else if ordered {
+                prefer_early_rows(&mut node, beginning.rows / GROUPS_PER_RESULT);
+                self.sorted_groups = keys_of_columns(&beginning.keys);
+            }
+            return Ok((node, false));
         }
         let single = clauses.one_by_one();
         if let (&FromTree::Source(source), Some(limit), [(key, descending), ..]) =
@@ -133,6 +140,7 @@ impl Planner<'_> {
             };
             let values = self
                 .distinct(sorted[..len].iter().map(|(expr, _)| expr))
+                .or_else(|| self.distinct(sorted[..1].iter().map(|(expr, _)| expr)))
                 .unwrap_or(cost::VALUES);
             let of_value = self.block.sources[source]
                 .table()
@@ -141,7 +149,8 @@ impl Planner<'_> {
             let rows = match clauses.one_by_one() {
                 _ if is_all => count,
                 true => count.saturating_add(of_value),
-                false => count.saturating_mul(of_value),
+                false if clauses.having.is_empty() => count.saturating_mul(of_value),
+                false => count.saturating_mul(of_value).saturating_mul(GROUPS_PER_RESULT),
             };
             let own = conditions
                 .iter()
@@ -262,27 +271,25 @@ impl Planner<'_> {
     }
 }
 
-fn leading(mut input: Node, clauses: &BoundSelect, beginning: &OrderPrefix, limit: &Limit) -> Node {
-    let keys =
-        beginning
-            .keys
-            .iter()
-            .filter_map(|(expr, descending)| match (&expr.op, expr.relevance_slot()) {
-                (&Op::Column { slot, .. }, _) | (_, Some(slot)) => Some(SortKey {
-                    slot,
-                    ..sort_key(&mut Vec::new(), expr.clone(), *descending)
-                }),
-                _ => None,
-            });
-    prefer_early_rows(&mut input);
-    let rows = input.rows.min(beginning.rows as f64);
-    Node::new(
-        rows,
-        NodeKind::Leading {
-            input: Box::new(input),
-            keys: keys.collect(),
-            limit: limit.clone(),
-            of_groups: !clauses.one_by_one(),
-        },
-    )
+/// Ends `input`, which is sorted by the columns `keys`, after the rows that `limit` needs. See `NodeKind::Leading`.
+pub(super) fn leading(input: Node, keys: &[(Expr, bool)], limit: &Limit, of_groups: bool) -> Node {
+    let rows = input.rows;
+    let kind = NodeKind::Leading {
+        input: Box::new(input),
+        keys: keys_of_columns(keys),
+        limit: limit.clone(),
+        of_groups,
+    };
+    Node::new(rows, kind)
+}
+
+fn keys_of_columns(keys: &[(Expr, bool)]) -> Vec<SortKey> {
+    let key = |(expr, descending): &(Expr, bool)| match (&expr.op, expr.relevance_slot()) {
+        (&Op::Column { slot, .. }, _) | (_, Some(slot)) => Some(SortKey {
+            slot,
+            ..sort_key(&mut Vec::new(), expr.clone(), *descending)
+        }),
+        _ => None,
+    };
+    keys.iter().filter_map(key).collect()
 }
