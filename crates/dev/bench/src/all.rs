@@ -4,6 +4,7 @@
 //! other sections still run.
 
 mod aged;
+mod compare;
 mod fulltext;
 mod import;
 mod limit;

@@ -1,9 +1,9 @@
 //! Runs the 22 TPC-H queries with the specification's validation parameters, and fails unless all systems
 //! return the same rows.
 
-mod compare;
 mod data;
 
+use super::compare;
 use super::testbed::{SectionReport, Testbed};
 use crate::database::System;
 use crate::report::{Better, Samples};
