@@ -4,6 +4,7 @@
 //! other sections still run.
 
 mod aged;
+mod applications;
 mod compare;
 mod fulltext;
 mod import;
@@ -57,6 +58,9 @@ pub(crate) struct AllArgs {
     #[arg(long, default_value_t = 100, default_value_if("smoke", "true", "1"))]
     #[arg(value_parser = clap::value_parser!(u16).range(1..))]
     size_percent: u16,
+
+    #[command(flatten)]
+    applications: applications::ApplicationArgs,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -68,6 +72,7 @@ enum Section {
     Fulltext,
     UnderLoad,
     Sysbench,
+    Applications,
     Tpch,
     Import,
     Aged,
@@ -84,7 +89,7 @@ impl Section {
             System::Ilmenite => true,
             _ if matches!(self, Section::Orders | Section::UuidOrders) => system == System::Postgres,
             System::Mysql => true,
-            System::Mariadb => self != Section::Aged,
+            System::Mariadb => !matches!(self, Section::Aged | Section::Applications),
             System::Postgres => matches!(
                 self,
                 Section::Index | Section::Modify | Section::Tpch | Section::Import
@@ -93,7 +98,7 @@ impl Section {
         }
     }
 
-    async fn measure(self, testbed: &mut Testbed) -> Result<SectionReport, String> {
+    async fn measure(self, args: &AllArgs, testbed: &mut Testbed) -> Result<SectionReport, String> {
         match self {
             Section::Index => schema_changes::add_index(testbed).await,
             Section::Modify => schema_changes::modify_column(testbed).await,
@@ -102,6 +107,7 @@ impl Section {
             Section::Fulltext => fulltext::measure(testbed).await,
             Section::UnderLoad => under_load::measure(testbed).await,
             Section::Sysbench => sysbench::measure(testbed).await,
+            Section::Applications => applications::measure(testbed, &args.applications).await,
             Section::Tpch => tpch::measure(testbed).await,
             Section::Import => import::measure(testbed).await,
             Section::Aged => aged::measure(testbed).await,
@@ -172,7 +178,7 @@ async fn run_section(
             versions += &format!("{}. ", database.version().await?);
         }
     }
-    let (name, report) = (section.name(), section.measure(testbed).await?);
+    let (name, report) = (section.name(), section.measure(args, testbed).await?);
     let text = format!(
         "{}\n{provenance}\n{versions}Rounds: {}.",
         report.text, testbed.rounds

@@ -12,6 +12,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ilmenite_oracle::Mysqld;
+use mysql_async::Value;
+use mysql_async::prelude::Queryable;
 use rustix::process::Signal;
 use tokio::process::Command;
 
@@ -107,6 +109,24 @@ impl Database {
         let answer = tokio::time::timeout(TIMEOUT, self.session.query(sql)).await;
         let answer = answer.unwrap_or_else(|_| Err(format!("no answer within {} s", TIMEOUT.as_secs())));
         answer.map_err(|e| format!("{}: {sql:.200}: {e}", self.name))
+    }
+
+    /// Executes a statement over the binary protocol, and returns its values as SQL literals. The session
+    /// prepares each statement only once.
+    pub(crate) async fn execute_prepared(
+        &mut self,
+        sql: &str,
+        parameters: &[Value],
+    ) -> Result<Vec<Row>, String> {
+        let Session::Mysql(conn) = &mut self.session else {
+            return Err(format!("{} does not support the MySQL protocol", self.name));
+        };
+        let literal = |value: Value| (value != Value::NULL).then(|| value.as_sql(true));
+        let literals = |row: mysql_async::Row| row.unwrap().into_iter().map(literal).collect();
+        let rows = tokio::time::timeout(TIMEOUT, conn.exec_map(sql, parameters.to_vec(), literals)).await;
+        let rows = rows.map_err(|_| format!("no answer within {} s", TIMEOUT.as_secs()));
+        rows.and_then(|rows| rows.map_err(|e| e.to_string()))
+            .map_err(|e| format!("{}: {sql:.200}: {e}", self.name))
     }
 
     /// Runs a statement, and returns its duration in seconds.

@@ -199,6 +199,29 @@ pub(crate) fn cpu_ms(pids: &[u32]) -> f64 {
     pids.iter().filter_map(ticks).sum::<u64>() as f64 * 10.0
 }
 
+/// Returns the CPU time that the processes have used, from their nanosecond clocks. Unlike a sum over
+/// `/proc/<pid>/task`, it includes threads that have exited, such as those of MySQL's parallel scans.
+#[allow(unsafe_code)]
+pub(crate) fn precise_cpu_ms(pids: &[u32]) -> Result<f64, String> {
+    let ms = |&pid: &u32| {
+        let (mut clock, mut time) = (
+            0,
+            libc::timespec {
+                tv_sec: 0,
+                tv_nsec: 0,
+            },
+        );
+        // SAFETY: Each call only writes through its pointer, which refers to a local variable.
+        let is_read = unsafe {
+            libc::clock_getcpuclockid(pid as libc::pid_t, &mut clock) == 0
+                && libc::clock_gettime(clock, &mut time) == 0
+        };
+        is_read.then(|| time.tv_sec as f64 * 1e3 + time.tv_nsec as f64 / 1e6)
+    };
+    let total: Option<f64> = pids.iter().map(ms).sum();
+    total.ok_or_else(|| "cannot read the server's CPU clock; it may have exited".into())
+}
+
 /// The CPU usage, as a fraction of one core, below which the servers count as idle.
 const REST: f64 = 0.1;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
