@@ -2,6 +2,7 @@
 //! rows are processed, because ORDER BY is added wherever the order matters.
 
 use super::schema::names;
+use super::types::{CLASSES, SqlTypeClass, literal};
 use super::{SqlGenerator, Table, VisibleExpression};
 use crate::tree::{Kind, Tree};
 
@@ -122,7 +123,21 @@ impl SqlGenerator {
     }
 
     fn condition_on(&mut self) -> Tree {
-        let condition = self.condition(2);
+        let condition = match self.seen('a', false) {
+            // Strict mode must refuse a write whose only predicate has an invalid constant. In a larger
+            // condition, the order of evaluation would excuse a missing error.
+            Some(column) if self.may("mixed types", 25) => {
+                let class = match self.chance.percent(60) {
+                    true => SqlTypeClass::Text,
+                    false => *self.chance.pick(CLASSES),
+                };
+                let form = *self
+                    .chance
+                    .pick(&["({} = {})", "({} <> {})", "({} < {})", "({} >= {})"]);
+                Tree::value(form, vec![column.tree, literal(&mut self.chance, class)])
+            }
+            _ => self.condition(2),
+        };
         Tree::optional(Tree::fixed(" WHERE {}", vec![condition]))
     }
 
