@@ -1,6 +1,7 @@
 //! Implements the test oracles. Each oracle compares a statement's result with another result that must be
 //! equivalent.
 
+mod confirmation;
 mod pushdown;
 
 use std::collections::BTreeMap;
@@ -9,7 +10,10 @@ use mysql_async::Value;
 
 use crate::client::{Client, Outcome};
 use crate::compare::{ComparisonMode, difference, fault};
+use crate::excuses::Rewrite;
+use crate::excuses::examples::falsified;
 use crate::generator::DEFAULT_SETTINGS;
+use crate::parameters::{self, unescaped};
 use crate::server::Server;
 use crate::tree::{Style, Tree};
 use pushdown::PushdownCounts;
@@ -81,6 +85,18 @@ pub(crate) struct Difference {
 }
 
 impl Difference {
+    /// Returns the error of a statement that fails on only one side: the side (0 or 1), code and message.
+    pub(crate) fn one_sided_error(&self) -> Option<(usize, u16, &str)> {
+        let sides = ["only the first fails", "only the second fails"];
+        let side = sides.iter().position(|side| self.kind.starts_with(side))?;
+        self.seen.iter().rev().find_map(|(_, outcome)| match outcome {
+            Outcome::Error { code, text } if self.kind.contains(&code.to_string()) => {
+                Some((side, *code, &text[..]))
+            }
+            _ => None,
+        })
+    }
+
     /// Returns whether one of Ilmenite's outcomes is a bug regardless of the result that it is compared with.
     pub(crate) fn is_fault(&self) -> bool {
         self.seen
@@ -99,8 +115,8 @@ pub(crate) struct CaseRunner {
     pub(crate) refused: BTreeMap<u16, usize>,
     /// Ilmenite's outcome for the last case's statement.
     pub(crate) our_outcome: Option<Outcome>,
-    /// The error code that the reference server returned for the last test case's statement, if any.
-    pub(crate) peers_error: Option<u16>,
+    /// Whether the reference server could not parse the last test case's statement.
+    is_peer_syntax_error: bool,
     /// Whether the reference server failed to respond to the last test case's statement.
     pub(crate) is_peer_gone: bool,
     /// Whether a setup statement failed on only one server, so that the tables differed before the test
@@ -108,6 +124,10 @@ pub(crate) struct CaseRunner {
     pub(crate) is_uneven: bool,
     /// The style in which a test case's statement is rendered as SQL for the reference servers.
     pub(crate) style: Style,
+    /// The rewrite of the statement under test, and of views, for the reference server.
+    rewrite: Rewrite,
+    /// Whether Ilmenite's first answer in each case is replaced with a wrong one, to test the excuses.
+    pub(crate) falsifies: bool,
     pub(crate) pushdown: PushdownCounts,
     database: String,
     /// The CREATE statements of the objects that exist in the database, or `None` if they are unknown.
@@ -134,7 +154,9 @@ impl CaseRunner {
             peers: peers.iter().map(client).collect(),
             refused: BTreeMap::new(),
             our_outcome: None,
-            peers_error: None,
+            rewrite: Rewrite::default(),
+            falsifies: false,
+            is_peer_syntax_error: false,
             is_peer_gone: false,
             is_uneven: false,
             pushdown: PushdownCounts::default(),
@@ -193,7 +215,7 @@ impl CaseRunner {
             // view is part of the queries that read it.
             let mut views = setup.iter().filter(|_| sql.starts_with("CREATE VIEW"));
             let view = views.find(|tree| tree.sql(Style::Plain) == sql);
-            let theirs = view.map_or_else(|| sql.clone(), |tree| tree.sql(self.style));
+            let theirs = view.map_or_else(|| sql.clone(), |tree| self.rewrite.apply(&tree.sql(self.style)));
             let Some(peer) = self.peers.first_mut() else {
                 self.ours.run(&sql).await;
                 continue;
@@ -211,6 +233,7 @@ impl CaseRunner {
     pub(crate) async fn is_undetermined(&mut self, case: &Case) -> bool {
         let strict = "SET @mode = @@sql_mode, sql_mode = 'ONLY_FULL_GROUP_BY'";
         let explain = format!("EXPLAIN {}", case.subject[0].sql(Style::Plain));
+        let explain = explain.replace("?`", "").replace('`', "");
         self.ours.run(strict).await;
         let outcome = self.ours.run(&explain).await;
         self.ours.run("SET sql_mode = @mode").await;
@@ -238,10 +261,14 @@ impl CaseRunner {
             ours: &mut self.ours,
             given: case.given.of_statement(&texts[0]),
             seen: Vec::new(),
+            falsifies: self.falsifies,
         };
         let kind = match case.way {
             OracleKind::Peer => match self.peers.first_mut() {
-                Some(peer) => look.beside(peer, &texts[0], &subject[0].sql(self.style)).await,
+                Some(peer) => {
+                    let theirs = self.rewrite.apply(&subject[0].sql(self.style));
+                    look.beside(peer, &texts[0], &theirs).await
+                }
                 None => None,
             },
             OracleKind::Paths => look.paths(&subject[0], &texts[1..]).await,
@@ -265,10 +292,7 @@ impl CaseRunner {
         if let (None, Some(Outcome::Error { code, .. })) = (&kind, &self.our_outcome) {
             *self.refused.entry(*code).or_default() += 1;
         }
-        self.peers_error = match look.seen.get(1) {
-            Some((sql, Outcome::Error { code, .. })) if sql == OTHER => Some(*code),
-            _ => None,
-        };
+        self.is_peer_syntax_error = matches!(look.seen.get(1), Some((_, Outcome::Error { code: 1064, .. })));
         self.is_peer_gone = matches!(look.seen.get(1), Some((sql, Outcome::Broken(_))) if sql == OTHER);
         if self.is_peer_gone {
             self.made = None;
@@ -299,11 +323,12 @@ async fn on_both(ours: &mut Client, peer: &mut Client, sql: &str, theirs: &str) 
             Outcome::Done { .. } => Outcome::Done { affected: 0 },
             other => other,
         };
-        return (uncounted(ours.run(sql).await), uncounted(peer.run(theirs).await));
+        let outcomes = tokio::join!(parameters::run(ours, sql), parameters::run(peer, theirs));
+        return (uncounted(outcomes.0), uncounted(outcomes.1));
     }
     ours.run("BEGIN").await;
     peer.run("BEGIN").await;
-    let outcomes = (ours.run(sql).await, peer.run(theirs).await);
+    let outcomes = tokio::join!(parameters::run(ours, sql), parameters::run(peer, theirs));
     let end = match fails(&outcomes.0) == fails(&outcomes.1) {
         true => "COMMIT",
         false => "ROLLBACK",
@@ -318,6 +343,7 @@ struct RunningOracleCheck<'a> {
     ours: &'a mut Client,
     given: ComparisonMode,
     seen: Vec<(String, Outcome)>,
+    falsifies: bool,
 }
 
 /// A statement's outcome. `Err` describes an outcome that is a bug without any comparison.
@@ -329,7 +355,10 @@ impl RunningOracleCheck<'_> {
         self.saw(sql, outcome)
     }
 
-    fn saw(&mut self, sql: String, outcome: Outcome) -> OutcomeOrBug {
+    fn saw(&mut self, sql: String, mut outcome: Outcome) -> OutcomeOrBug {
+        if self.falsifies && self.seen.is_empty() {
+            outcome = falsified(outcome);
+        }
         self.seen.push((sql, outcome.clone()));
         match fault(&outcome) {
             Some(kind) => Err(kind),
@@ -349,12 +378,6 @@ impl RunningOracleCheck<'_> {
         self.seen.push((OTHER.into(), theirs.clone()));
         if let Some(kind) = difference(&ours, &theirs, self.given) {
             return Some(kind);
-        }
-        if sql.starts_with("ALTER") && fails(&ours) != fails(&theirs) {
-            // An ALTER that fails on only one server is a difference, regardless of the error. An ALTER reads
-            // all rows, so evaluation order cannot explain the error, and it cannot be rolled back on the
-            // server where it succeeded.
-            return Some("only one alters the table".into());
         }
         if matches!(ours, Outcome::Rows(_)) {
             return None;
@@ -616,21 +639,4 @@ fn another(parameter: &Value) -> Value {
         ),
         other => other.clone(),
     }
-}
-
-fn unescaped(text: &str) -> String {
-    let mut plain = String::new();
-    let mut letters = text.chars();
-    while let Some(letter) = letters.next() {
-        match letter {
-            '\\' => plain.extend(letters.next().map(|next| match next {
-                't' => '\t',
-                'n' => '\n',
-                other => other,
-            })),
-            '\'' => plain.extend(letters.next()),
-            other => plain.push(other),
-        }
-    }
-    plain
 }

@@ -217,6 +217,21 @@ impl Client {
             .await
     }
 
+    /// Prepares, runs and closes a statement, so that the parameter types of earlier executions do not apply.
+    pub(crate) async fn execute_once(&mut self, sql: &str, parameters: Vec<Value>) -> Outcome {
+        let (is_ours, format) = (self.is_ours, self.format);
+        self.outcome(async |conn| {
+            let statement = conn.prep(sql).await?;
+            let outcome = match conn.exec_iter(&statement, parameters).await {
+                Ok(result) => read(result, is_ours, format).await,
+                Err(error) => Err(error),
+            };
+            conn.close(statement).await?;
+            outcome
+        })
+        .await
+    }
+
     /// Runs a statement that may return several result sets, and returns them followed by its final outcome.
     pub(crate) async fn run_with_all_results(&mut self, sql: &str, is_prepared: bool) -> Vec<Outcome> {
         let (mut results, format) = (Vec::new(), self.format);

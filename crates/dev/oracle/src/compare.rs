@@ -46,12 +46,6 @@ impl ComparisonMode {
 /// The kind of difference for results that contain the same rows in a different order.
 pub(crate) const BY_ORDER: &str = "other values by order alone";
 
-/// The codes of data-dependent errors. Whether such an error occurs depends on the order in which rows and
-/// predicates are evaluated.
-const OF_VALUES: &[u16] = &[
-    1210, 1242, 1292, 1300, 1365, 1411, 1441, 1525, 1690, 3020, 3064, 3140, 3141, 3143, 3144, 3146, 3147,
-    3156, 3513, 3514, 3685, 3688, 3691, 3696, 3854, 3887, 3966,
-];
 /// MySQL's code for an unknown error. It indicates a failure that Ilmenite does not handle explicitly.
 const UNKNOWN: u16 = 1105;
 
@@ -93,12 +87,8 @@ pub(crate) fn difference(one: &Outcome, other: &Outcome, given: ComparisonMode) 
             (one != other).then(|| "affected rows".to_owned())
         }
         (Outcome::Error { .. }, Outcome::Error { .. }) => None,
-        (Outcome::Error { code, .. }, _) => {
-            (!OF_VALUES.contains(code)).then(|| format!("only the first fails, with {code}"))
-        }
-        (_, Outcome::Error { code, .. }) => {
-            (!OF_VALUES.contains(code)).then(|| format!("only the second fails, with {code}"))
-        }
+        (Outcome::Error { code, .. }, _) => Some(format!("only the first fails, with {code}")),
+        (_, Outcome::Error { code, .. }) => Some(format!("only the second fails, with {code}")),
         (Outcome::Broken(_), _) | (_, Outcome::Broken(_)) => None,
         (Outcome::Rows(_), Outcome::Done { .. }) | (Outcome::Done { .. }, Outcome::Rows(_)) => {
             Some("only one side returns a result set".to_owned())
@@ -106,8 +96,7 @@ pub(crate) fn difference(one: &Outcome, other: &Outcome, given: ComparisonMode) 
     }
 }
 
-/// Returns whether two outcomes are the same. Unlike `difference`, this function does not tolerate a
-/// data-dependent error on one side.
+/// Returns whether two outcomes are the same. Unlike `difference`, this function compares error codes.
 pub(crate) fn is_repeated(before: &Outcome, now: &Outcome, given: ComparisonMode) -> bool {
     match (before, now) {
         (Outcome::Error { code: before, .. }, Outcome::Error { code: now, .. }) => before == now,
@@ -186,13 +175,13 @@ mod tests {
     }
 
     #[test]
-    fn data_dependent_errors_on_one_side_are_tolerated() {
+    fn an_error_on_one_side_is_a_difference() {
         let given = ComparisonMode::ROWS;
         let error = |code| Outcome::Error {
             code,
             text: String::new(),
         };
-        assert_eq!(difference(&error(1690), &rows(&[]), given), None);
+        assert!(difference(&rows(&[]), &error(1292), given).is_some());
         assert!(difference(&error(1064), &rows(&[]), given).is_some());
         assert!(fault(&error(1105)).is_some());
         assert!(!is_repeated(&rows(&[]), &error(1690), given));

@@ -6,8 +6,9 @@
 //!   MariaDB, or with itself: with different indexes or join orders, as a prepared statement, partitioned
 //!   three ways by a predicate, through a DELETE, before and after an ALTER or a commit, or with
 //!   coprocessor push-down on and off.
-//! - [`compare`] decides whether two outcomes are equivalent. [`arbiter`] consults additional servers about a
-//!   difference, and [`known_differences`] lists accepted differences that no server confirms.
+//! - [`compare`] decides whether two outcomes are equivalent. A difference is reported unless
+//!   [`evaluation_order`], [`plain_plan`] or one of the [`excuses`](mod@excuses) explains it.
+//! - [`parameters`] sends typed parameters through the binary protocol.
 //! - [`history`] runs long sequences of schema changes on one table, and compares the table with MySQL's
 //!   after each step. Its `undo` module compares undos and previews of files with a model.
 //! - [`chain`](mod@chain) replicates random DML and DDL through Ilmenite while it kills the servers.
@@ -28,18 +29,20 @@
 //! construction, differential query plans and differential query execution) and from random query generators.
 //! The reducer uses hierarchical delta debugging.
 
-mod arbiter;
 mod chain;
 mod check;
 mod client;
 mod collation_order;
 mod compare;
+mod evaluation_order;
+mod excuses;
 mod fulltext;
 mod generator;
 mod history;
-mod known_differences;
 mod locking;
 mod migration;
+mod parameters;
+mod plain_plan;
 mod programs;
 mod reduce;
 mod rng;
@@ -54,6 +57,7 @@ mod type_pairs;
 
 pub use chain::{ChainSettings, chain};
 pub use collation_order::letters;
+pub use excuses::examples::excuses;
 pub use fulltext::fulltext;
 pub use history::undo::{UndoHistorySettings, undo_histories};
 pub use history::{HistorySettings, histories};

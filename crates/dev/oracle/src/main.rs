@@ -24,14 +24,9 @@ struct Arguments {
     /// Path of the reference server's binary (mysqld or mariadbd). The default is the installed server.
     #[arg(long)]
     peer: Option<PathBuf>,
-    /// An additional mysqld or mariadbd to consult when the reference server disagrees with Ilmenite. May be
-    /// repeated.
-    #[arg(long = "arbiter")]
-    arbiters: Vec<PathBuf>,
-    /// Also report differences on which the other servers disagree with each other, unless one of them agrees
-    /// with Ilmenite.
+    /// Instead of running random statements, test the examples and neighbours of the excuses against --peer.
     #[arg(long)]
-    disputed: bool,
+    excuses: bool,
     /// Run only the given seed, and print all of its statements.
     #[arg(long)]
     replay: bool,
@@ -234,8 +229,6 @@ async fn main() -> ExitCode {
         }),
         family: arguments.family,
         peer: arguments.peer,
-        arbiters: arguments.arbiters,
-        disputed: arguments.disputed,
         rounds: if arguments.replay || seeds.len() > 1 {
             1
         } else {
@@ -248,9 +241,13 @@ async fn main() -> ExitCode {
         verbose: arguments.replay,
     };
     let run = async {
-        if arguments.letters {
-            let found = ilmenite_oracle::letters(&settings.server, settings.peer.as_deref()).await?;
-            found.iter().for_each(|collation| println!("{collation}"));
+        if arguments.letters || arguments.excuses {
+            let (server, peer) = (&settings.server, settings.peer.as_deref());
+            let found = match arguments.letters {
+                true => ilmenite_oracle::letters(server, peer).await?,
+                false => ilmenite_oracle::excuses(server, peer).await?,
+            };
+            found.iter().for_each(|report| println!("{report}"));
             return Ok(found);
         }
         if let Some(count) = arguments.histories {
@@ -297,8 +294,7 @@ async fn main() -> ExitCode {
             return ilmenite_oracle::fulltext(seeded_run(settings)).await;
         }
         if arguments.pairs {
-            return ilmenite_oracle::pairs(&settings.server, settings.peer.as_deref(), &settings.arbiters)
-                .await;
+            return ilmenite_oracle::pairs(&settings.server, settings.peer.as_deref()).await;
         }
         ilmenite_oracle::run(settings).await
     };

@@ -12,6 +12,8 @@ pub(crate) struct Reducer<'a> {
     stand: &'a mut CaseRunner,
     pub(crate) case: Case,
     pub(crate) found: Difference,
+    /// The tables that were empty when the reduction began.
+    empty_tables: Vec<String>,
     began: Instant,
 }
 
@@ -21,6 +23,7 @@ impl<'a> Reducer<'a> {
     pub(crate) async fn begin(stand: &'a mut CaseRunner, case: Case) -> Option<Reducer<'a>> {
         let found = stand.judge(&case).await?;
         let mut reducer = Reducer {
+            empty_tables: stand.empty_tables().await,
             stand,
             case,
             found,
@@ -104,6 +107,13 @@ impl<'a> Reducer<'a> {
                 // nondeterministic, or its changed rows make a setup ALTER fail on only one server.
                 if self.stand.is_uneven || self.stand.is_undetermined(&case).await {
                     return false;
+                }
+                // Keep one row, because a server need not evaluate anything for an empty table.
+                if found.one_sided_error().is_some() && case.setup != self.case.setup {
+                    let empty = self.stand.empty_tables().await;
+                    if empty.iter().any(|table| !self.empty_tables.contains(table)) {
+                        return false;
+                    }
                 }
                 (self.case, self.found) = (case, found);
                 true

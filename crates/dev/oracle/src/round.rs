@@ -17,6 +17,11 @@ const STATEMENTS: usize = 80;
 /// that has a table with hundreds of rows, because random queries rarely trigger that optimization.
 const REPORTS: usize = 6;
 
+/// The name that `--without` uses to disable prepared statements in the comparison with another server.
+const PARAMETERS: &str = "parameters";
+/// Every n-th statement of that comparison is prepared. The number is odd because themes alternate statements.
+const PREPARED_EVERY: usize = 5;
+
 /// The name that `--without` uses to disable rounds with an AUTO_INCREMENT table.
 pub(crate) const COUNTER: &str = "AUTO_INCREMENT";
 
@@ -122,6 +127,16 @@ impl Round {
 
     /// Returns the next test case, or `None` at the end of the round.
     pub(crate) fn next(&mut self) -> Option<Case> {
+        let mut case = self.next_as_text()?;
+        let is_due = self.statements_left < STATEMENTS && self.statements_left.is_multiple_of(PREPARED_EVERY);
+        let is_ddl = case.subject[0].sql(Style::Plain).starts_with("ALTER");
+        if case.way == OracleKind::Peer && is_due && !is_ddl && self.maker.is_on(PARAMETERS) {
+            case.subject[0] = case.subject[0].with_typed_parameters();
+        }
+        Some(case)
+    }
+
+    fn next_as_text(&mut self) -> Option<Case> {
         let change = match self.dialect {
             Dialect::Ilmenite => OracleKind::Checked,
             Dialect::MySql | Dialect::MariaDb => OracleKind::Peer,
@@ -386,4 +401,17 @@ fn a_script_sets_only_the_variables_that_are_read() {
         script.contains("SET @v1 = ") && !script.contains("@v0"),
         "{script}"
     );
+}
+
+#[cfg(test)]
+#[test]
+fn both_queries_and_writes_have_parameters_unless_they_are_disabled() {
+    let prepared = |without: &[String]| {
+        let mut round = Round::new(2, Dialect::MySql, None, without);
+        let cases = std::iter::from_fn(|| round.next());
+        Vec::from_iter(cases.filter(|case| case.mentions("?`")))
+    };
+    let cases = prepared(&[]);
+    assert!(cases.iter().any(Case::is_query) && cases.iter().any(Case::is_change));
+    assert!(prepared(&[PARAMETERS.to_owned()]).is_empty());
 }

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use crate::arbiter::{self, Arbiter, ArbiterVerdict};
 use crate::check::{Case, CaseRunner, DATABASE, Difference, OracleKind};
-use crate::client::NO_ANSWER;
+use crate::client::{NO_ANSWER, Outcome};
+use crate::evaluation_order::{self, EVALUATION_ORDER};
+use crate::excuses::Excuses;
 use crate::generator::Dialect;
-use crate::known_differences::KnownDifferences;
+use crate::plain_plan::{PLAIN_PLAN_AGREES, PlainPlan};
 use crate::reduce::Reducer;
 use crate::round::{COUNTER, Round, Theme, script};
 use crate::server::{Server, StoreKind, processor_time};
@@ -35,11 +36,6 @@ pub struct Settings {
     pub family: ComparisonTarget,
     /// The reference server's binary, for `BesideMysql`. The default is the installed server.
     pub peer: Option<PathBuf>,
-    /// The binaries of additional servers to consult when the reference server disagrees with Ilmenite.
-    pub arbiters: Vec<PathBuf>,
-    /// Whether to also report differences on which the reference servers disagree with each other, unless one
-    /// of them agrees with Ilmenite.
-    pub disputed: bool,
     /// The starting seeds. Each starts a range of `rounds` consecutive seeds.
     pub seeds: Vec<u64>,
     pub rounds: u64,
@@ -71,11 +67,17 @@ const NODES: usize = 3;
 /// The number of checks between kills of the single node in `BesideNodes`.
 const RESTART: usize = 30;
 
+enum Explanation {
+    Cause(&'static str),
+    /// Nothing explains the difference of this minimized case.
+    None(Case, Difference),
+}
+
 struct Findings {
     settings: Settings,
     dialect: Dialect,
-    known: KnownDifferences,
-    arbiters: Vec<Arbiter>,
+    excuses: Excuses,
+    plain_plan: Option<PlainPlan>,
     /// The number of explained differences for each explanation.
     explained: BTreeMap<String, usize>,
     /// The number of unexplained differences for each statement shape: the minimized SQL without numbers and
@@ -109,24 +111,10 @@ pub async fn run(mut settings: Settings) -> Result<Vec<String>, String> {
     };
     let store = usize::from(settings.family == ComparisonTarget::BesideNodes);
     let mut stand = CaseRunner::new(&ilmenite, &servers[store..], DATABASE);
-    let mut arbiters = Vec::new();
-    let database = |nth: usize| format!("{DATABASE}{nth}");
-    if settings.family == ComparisonTarget::BesideMysql {
-        arbiters.push(Arbiter::of_peer(&ilmenite, &servers[0], dialect, &database(0)));
-    }
-    for program in &settings.arbiters {
-        let (server, dialect) = Server::peer(Some(program)).await?;
-        arbiters.push(Arbiter::new(
-            &ilmenite,
-            &server,
-            dialect,
-            &database(arbiters.len()),
-        ));
-        servers.push(server);
-    }
+    let is_mysql = settings.family == ComparisonTarget::BesideMysql && dialect == Dialect::MySql;
     let mut findings = Findings {
-        known: KnownDifferences::new()?,
-        arbiters,
+        excuses: Excuses::new()?,
+        plain_plan: is_mysql.then(|| PlainPlan::new(&ilmenite, &servers[0])),
         explained: BTreeMap::new(),
         shapes: BTreeMap::new(),
         kinds: BTreeMap::new(),
@@ -232,10 +220,8 @@ impl Findings {
             _ => Dialect::Ilmenite,
         };
         stand.greet(&greeting, &round.greeting(peer));
-        for arbiter in &mut self.arbiters {
-            arbiter.stand.ours.move_to(ilmenite.place.clone());
-            let theirs = [round.greeting(arbiter.dialect), vec![arbiter.plain_plans()]].concat();
-            arbiter.stand.greet(&greeting, &theirs);
+        if let Some(plain_plan) = &mut self.plain_plan {
+            plain_plan.greet(ilmenite, &greeting, &round.greeting(peer));
         }
         stand.fresh(&[]).await;
         while let Some(case) = round.next() {
@@ -268,7 +254,7 @@ impl Findings {
             let kind = found.kind.clone();
             let times = self.kinds.get(&kind).copied().unwrap_or(0);
             let is_new = match !is_up || times < CUT_DOWN {
-                true => self.found(stand, seed, &greeting, case, found).await,
+                true => self.found(stand, seed, &greeting, case, found).await?,
                 false => true,
             };
             if is_new {
@@ -286,35 +272,92 @@ impl Findings {
         Ok(())
     }
 
-    /// Returns whether a second opinion from the reference servers excuses the difference. It does if one of
-    /// them agrees with Ilmenite. Their disagreeing with each other counts only for a minimized case, because
-    /// in a larger case that may have an unrelated cause.
-    async fn is_settled(&mut self, case: &Case, found: &Difference, is_smallest: bool) -> bool {
-        let explanation = match arbiter::ask(&mut self.arbiters, case, found).await {
-            ArbiterVerdict::PeerAsIlmenite => {
-                "The reference server agrees with Ilmenite when its optimizer is bypassed."
-            }
-            ArbiterVerdict::AsIlmenite => "An arbiter agrees with Ilmenite.",
-            ArbiterVerdict::Third if is_smallest && !self.settings.disputed => {
-                "Disputed: the other servers do not agree with each other."
-            }
-            _ => return false,
-        };
-        *self.explained.entry(explanation.to_owned()).or_default() += 1;
-        true
+    /// Returns the explanation of a difference that holds without an excuse. The runner must have the case's
+    /// tables.
+    async fn general_cause(
+        &mut self,
+        stand: &mut CaseRunner,
+        case: &Case,
+        found: &Difference,
+    ) -> Option<&'static str> {
+        if evaluation_order::explains(stand, case, found).await {
+            return Some(EVALUATION_ORDER);
+        }
+        self.plain_plan
+            .as_mut()?
+            .agrees(case, found)
+            .await
+            .then_some(PLAIN_PLAN_AGREES)
     }
 
-    /// Returns whether `known.txt` explains the difference, based on its kind alone or on its minimized
-    /// script.
-    fn is_known(&mut self, case: &Case, found: &Difference, script: &str) -> bool {
-        let reason = self
-            .known
-            .reason(&format!("{:?}: {}\n{script}", case.way, found.kind));
-        let Some(reason) = reason.filter(|_| !found.is_fault()) else {
-            return false;
-        };
-        *self.explained.entry(reason.to_owned()).or_default() += 1;
-        true
+    /// Minimizes a difference until it is explained. Returns the cause, or else the smallest case.
+    async fn explain(
+        &mut self,
+        stand: &mut CaseRunner,
+        greeting: &[String],
+        mut case: Case,
+        mut first: Difference,
+    ) -> Result<Explanation, String> {
+        if !stand.ours.answers().await {
+            return Ok(Explanation::None(case, first));
+        }
+        if first.kind.contains(NO_ANSWER) && tables_joined(&case) >= MANY_TABLES {
+            return Ok(Explanation::Cause(
+                "Not compared: a statement that joins many tables timed out.",
+            ));
+        }
+        if let Some((_, code, _)) = first.one_sided_error()
+            && !stand.empty_tables().await.is_empty()
+        {
+            // A server need not evaluate anything for an empty table, so bring the deleted rows back.
+            let mut refilled = case.clone();
+            refilled
+                .setup
+                .retain(|tree| !tree.sql(Style::Plain).starts_with("DELETE"));
+            match stand.judge(&refilled).await {
+                Some(found) if found.kind == first.kind => (case, first) = (refilled, found),
+                None if matches!(stand.our_outcome, Some(Outcome::Error { code: own, .. }) if own == code) => {
+                    return Ok(Explanation::Cause(EVALUATION_ORDER));
+                }
+                _ => stand.fresh(&case.setup).await,
+            }
+        }
+        // A write that fails on only one server is always reduced to one row before it is judged.
+        let needs_one_row =
+            |case: &Case, found: &Difference| case.is_change() && found.one_sided_error().is_some();
+        if !needs_one_row(&case, &first)
+            && let Some(cause) = self.general_cause(stand, &case, &first).await
+        {
+            return Ok(Explanation::Cause(cause));
+        }
+        // The statement is minimized before the tables, which is slower and often unnecessary.
+        let mut found = first;
+        for minimizes_tables in [false, true] {
+            // A difference that does not reproduce on fresh tables depends on timing or on earlier statements.
+            let Some(reducer) = Reducer::begin(stand, case.clone()).await else {
+                break;
+            };
+            (case, found) = match minimizes_tables || needs_one_row(&case, &found) {
+                true => reducer.finish().await,
+                false => (reducer.case, reducer.found),
+            };
+            stand.fresh(&case.setup).await;
+            let cause = match self.general_cause(stand, &case, &found).await {
+                Some(cause) => Some(cause),
+                None => {
+                    self.excuses
+                        .cause(stand, &case, &found, &script(greeting, &case, &found))
+                        .await?
+                }
+            };
+            if let Some(cause) = cause {
+                return Ok(Explanation::Cause(cause));
+            }
+            if needs_one_row(&case, &found) {
+                break;
+            }
+        }
+        Ok(Explanation::None(case, found))
     }
 
     /// Minimizes a difference and tries to explain it. Returns true if it is unexplained, and prints a script
@@ -326,43 +369,22 @@ impl Findings {
         greeting: &[String],
         case: Case,
         first: Difference,
-    ) -> bool {
+    ) -> Result<bool, String> {
         let began = Instant::now();
-        let mut smallest = None;
-        if stand.ours.answers().await {
-            if first.kind.contains(NO_ANSWER) && tables_joined(&case) >= MANY_TABLES {
-                let reason =
-                    format!("Not compared: a statement that joins {MANY_TABLES} or more tables timed out.");
-                *self.explained.entry(reason).or_default() += 1;
-                return false;
+        let (case, found) = match self.explain(stand, greeting, case, first).await? {
+            Explanation::Cause(cause) => {
+                *self.explained.entry(cause.to_owned()).or_default() += 1;
+                return Ok(false);
             }
-            if self.is_known(&case, &first, "") || self.is_settled(&case, &first, false).await {
-                return false;
-            }
-            if let Some(reducer) = Reducer::begin(stand, case.clone()).await {
-                if self.is_settled(&reducer.case, &reducer.found, true).await {
-                    return false;
-                }
-                let (case, found) = reducer.finish().await;
-                if self.is_settled(&case, &found, true).await {
-                    return false;
-                }
-                smallest = Some((case, found));
-            }
-        }
-        // Report the original, unminimized case if the difference did not reproduce on fresh tables. Such a
-        // difference depends on timing or on earlier statements of the connection.
-        let (case, found) = smallest.unwrap_or((case, first));
+            Explanation::None(case, found) => (case, found),
+        };
         let subject = case.subject.iter().map(|tree| tree.sql(Style::Plain) + "; ");
         let shape = format!("{}: {}", found.kind, shape(&subject.collect::<String>()));
         let script = script(greeting, &case, &found);
-        if self.is_known(&case, &found, &script) {
-            return false;
-        }
         let times = self.shapes.entry(shape).or_default();
         *times += 1;
         if *times > 1 {
-            return true;
+            return Ok(true);
         }
         let family = match self.settings.family {
             ComparisonTarget::BesideItself => "beside-itself",
@@ -384,7 +406,7 @@ impl Findings {
         );
         println!("{script}");
         self.scripts.push(script);
-        true
+        Ok(true)
     }
 }
 

@@ -13,13 +13,16 @@ mod grammar;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use crate::known_differences::KnownDifferences;
+use crate::evaluation_order::EVALUATION_ORDER;
+use crate::excuses::{Excuse, Excuses};
 use crate::rng::OracleRng;
 use crate::seeded_run::SeededRunSettings;
 use crate::server::Server;
 use comparison::{Comparison, Difference, Verdict};
 use derivation::Derivation;
 use grammar::Grammar;
+
+const EXCUSES: &str = include_str!("syntax/known.txt");
 
 const STATEMENTS_PER_SEED: usize = 50;
 const MUTATIONS_PER_STATEMENT: usize = 3;
@@ -36,7 +39,7 @@ const MODES: [&str; 5] = [
 struct SyntaxRun {
     comparison: Comparison,
     mysql: Server,
-    known: KnownDifferences,
+    excuses: Excuses,
     /// The number of statements with each verdict or explanation.
     counts: BTreeMap<&'static str, usize>,
     /// The first report for each kind of difference and shape of statement.
@@ -50,7 +53,7 @@ pub async fn syntax(settings: SeededRunSettings) -> Result<Vec<String>, String> 
     let mut run = SyntaxRun {
         comparison: Comparison::new(&servers[servers.len() - 1].place, &mysql.place).await?,
         mysql,
-        known: KnownDifferences::parse(include_str!("syntax/known.txt"))?,
+        excuses: Excuses::parse(EXCUSES)?,
         counts: BTreeMap::new(),
         reports: BTreeMap::new(),
     };
@@ -63,6 +66,72 @@ pub async fn syntax(settings: SeededRunSettings) -> Result<Vec<String>, String> 
     }
     println!("{:7} groups of unexplained differences", run.reports.len());
     Ok(run.reports.into_values().collect())
+}
+
+/// Returns the cause of the first excuse that explains a difference.
+async fn cause(
+    comparison: &mut Comparison,
+    excuses: &[Excuse],
+    sql: &str,
+    difference: &Difference,
+) -> Result<Option<&'static str>, String> {
+    let mut marked = sql.to_owned();
+    if let Some(offset) = difference.error_offset {
+        marked.insert(offset, '§');
+    }
+    let report = format!(
+        "{}\n{}\n{}",
+        difference.kind,
+        marked.replace('\n', " "),
+        difference.details
+    );
+    for excuse in excuses.iter().filter(|excuse| excuse.matches(&report)) {
+        let is_confirmed = match excuse.equivalent("")? {
+            Some(rewrite) => match comparison.run_pair(sql, &rewrite.apply(sql)).await {
+                Verdict::BothAccept => true,
+                Verdict::BothReject => difference.kind.starts_with("only Ilmenite"),
+                Verdict::Different(_) => false,
+            },
+            None => true,
+        };
+        if is_confirmed {
+            return Ok(Some(excuse.cause));
+        }
+    }
+    Ok(None)
+}
+
+/// Tests the example and the neighbour of each excuse, as [`crate::excuses::examples`] describes.
+pub(crate) async fn test_excuses(ilmenite: &Server, mysql: &Server) -> Result<Vec<String>, String> {
+    let mut comparison = Comparison::new(&ilmenite.place, &mysql.place).await?;
+    let (Excuses(all), mut failures) = (Excuses::parse(EXCUSES)?, Vec::new());
+    for excuse in &all {
+        comparison.reconnect(excuse.setup);
+        let (mut example, mut neighbour) = (None, None);
+        if let Verdict::Different(found) = comparison.run(excuse.example).await {
+            let cause = cause(
+                &mut comparison,
+                std::slice::from_ref(excuse),
+                excuse.example,
+                &found,
+            )
+            .await?;
+            example = Some((found.answers, cause.is_some()));
+        }
+        comparison.falsifies = !matches!(comparison.run(excuse.neighbour).await, Verdict::Different(_));
+        if comparison.falsifies
+            && let Verdict::Different(found) = comparison.run(excuse.neighbour).await
+        {
+            neighbour = Some(
+                cause(&mut comparison, &all, excuse.neighbour, &found)
+                    .await?
+                    .is_some(),
+            );
+        }
+        comparison.falsifies = false;
+        failures.extend(excuse.failures(example, neighbour));
+    }
+    Ok(failures)
 }
 
 impl SyntaxRun {
@@ -100,9 +169,6 @@ impl SyntaxRun {
         let label = match verdict {
             Verdict::BothAccept => "Both servers accept the statement, with the same result.",
             Verdict::BothReject => "Both servers reject the statement.",
-            Verdict::ValueError => {
-                "Not compared: one server fails on a value, which depends on the order of evaluation."
-            }
             Verdict::Different(_) if self.mysql.revive().await? => "Not compared: MySQL crashed.",
             Verdict::Different(difference) => self.explain_or_report(statement, difference, origin).await?,
         };
@@ -118,13 +184,23 @@ impl SyntaxRun {
     ) -> Result<&'static str, String> {
         // A rule that depends on the position of a syntax error is precise without minimization.
         if difference.error_offset.is_some()
-            && let Some(reason) = self.reason(&statement.sql(), &difference)
+            && let Some(reason) = cause(
+                &mut self.comparison,
+                &self.excuses.0,
+                &statement.sql(),
+                &difference,
+            )
+            .await?
         {
             return Ok(reason);
         }
-        let (sql, difference) = self.minimize(statement, difference).await;
+        let (statement, difference) = self.minimize(statement, difference).await;
+        let sql = statement.sql();
         self.mysql.revive().await?;
-        if let Some(reason) = self.reason(&sql, &difference) {
+        if self.comparison.fails_alike(&statement, &difference).await {
+            return Ok(EVALUATION_ORDER);
+        }
+        if let Some(reason) = cause(&mut self.comparison, &self.excuses.0, &sql, &difference).await? {
             return Ok(reason);
         }
         if let Some(offset) = difference.error_offset
@@ -151,26 +227,12 @@ impl SyntaxRun {
         Ok("Unexplained.")
     }
 
-    fn reason(&self, sql: &str, difference: &Difference) -> Option<&'static str> {
-        let Difference {
-            kind,
-            details,
-            error_offset,
-        } = difference;
-        let mut sql = sql.to_owned();
-        if let Some(offset) = error_offset {
-            sql.insert(*offset, '§');
-        }
-        self.known
-            .reason(&format!("{kind}\n{}\n{details}", sql.replace('\n', " ")))
-    }
-
     /// Simplifies a statement while the kind of difference stays the same.
     async fn minimize(
         &mut self,
         mut statement: Derivation,
         mut difference: Difference,
-    ) -> (String, Difference) {
+    ) -> (Derivation, Difference) {
         let mut nth = 0;
         while let Some(candidates) = statement.simplifications(nth) {
             nth += 1;
@@ -183,6 +245,6 @@ impl SyntaxRun {
                 }
             }
         }
-        (statement.sql(), difference)
+        (statement, difference)
     }
 }

@@ -6,6 +6,8 @@
 use std::fmt::Write;
 use std::ops::Range;
 
+use crate::parameters::{marker, typed_value};
+
 /// The syntactic category of a node. The reducer may replace a node with a descendant of the same category.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -22,6 +24,8 @@ pub(crate) enum Tree {
     Text(String),
     /// A literal that may be sent as a parameter.
     Literal(String),
+    /// A literal that is always sent as a typed parameter. The reducer may turn it into SQL text.
+    Parameter(String),
     Node {
         kind: Kind,
         parts: Vec<Tree>,
@@ -139,6 +143,7 @@ impl Tree {
     fn write(&self, style: Style, text: &mut String, parameters: &mut Option<Vec<String>>) {
         match self {
             Tree::Text(own) => text.push_str(own),
+            Tree::Parameter(literal) => text.push_str(&marker(literal)),
             Tree::Literal(literal) => match parameters {
                 Some(parameters) => {
                     text.push('?');
@@ -215,12 +220,57 @@ impl Tree {
         }
     }
 
-    fn children(&self) -> &[Tree] {
+    /// Returns this tree with every constant operand as a parameter, if the client can send its type.
+    pub(crate) fn with_typed_parameters(&self) -> Tree {
+        match self.children() {
+            [Tree::Text(text) | Tree::Literal(text)] if self.is_value() && typed_value(text).is_some() => {
+                Tree::leaf(Tree::Parameter(text.clone()))
+            }
+            _ => self.map_children(&Tree::with_typed_parameters),
+        }
+    }
+
+    /// Replaces each node that has no children.
+    pub(crate) fn map_leaves(&self, replace: &dyn Fn(&Tree) -> Tree) -> Tree {
+        match self.children() {
+            [] => replace(self),
+            _ => self.map_children(&|child| child.map_leaves(replace)),
+        }
+    }
+
+    fn map_children(&self, replace: &dyn Fn(&Tree) -> Tree) -> Tree {
+        let mut tree = self.clone();
+        match &mut tree {
+            Tree::Node { parts, .. } | Tree::List { items: parts, .. } => {
+                parts.iter_mut().for_each(|part| *part = replace(part));
+            }
+            Tree::Optional { tree: own, .. } | Tree::Column { tree: own, .. } => **own = replace(own),
+            _ => {}
+        }
+        tree
+    }
+
+    pub(crate) fn is_value(&self) -> bool {
+        matches!(
+            self,
+            Tree::Node {
+                kind: Kind::Value,
+                ..
+            }
+        )
+    }
+
+    /// Returns whether this is a column or a literal, whose evaluation cannot fail.
+    pub(crate) fn is_leaf(&self) -> bool {
+        self.children().len() == 1 && !self.sql(Style::Plain).trim_start_matches('(').contains('(')
+    }
+
+    pub(crate) fn children(&self) -> &[Tree] {
         match self {
             Tree::Node { parts, .. } => parts,
             Tree::List { items, .. } => items,
             Tree::Optional { tree, .. } | Tree::Column { tree, .. } => std::slice::from_ref(tree),
-            Tree::Text(_) | Tree::Literal(_) | Tree::Keys(_) | Tree::Order => &[],
+            Tree::Text(_) | Tree::Literal(_) | Tree::Parameter(_) | Tree::Keys(_) | Tree::Order => &[],
         }
     }
 
@@ -230,7 +280,7 @@ impl Tree {
             Tree::Node { parts, .. } => parts[at] = child,
             Tree::List { items, .. } => items[at] = child,
             Tree::Optional { tree: own, .. } | Tree::Column { tree: own, .. } => **own = child,
-            Tree::Text(_) | Tree::Literal(_) | Tree::Keys(_) | Tree::Order => {}
+            Tree::Text(_) | Tree::Literal(_) | Tree::Parameter(_) | Tree::Keys(_) | Tree::Order => {}
         }
         tree
     }
@@ -271,6 +321,7 @@ impl Tree {
 
     fn cuts(&self) -> Vec<Tree> {
         match self {
+            Tree::Parameter(literal) => vec![Tree::text(literal)],
             Tree::Optional { instead, .. } => vec![Tree::text(*instead)],
             Tree::Node { kind, .. } if *kind != Kind::Fixed => {
                 let mut found = Vec::new();

@@ -1,13 +1,16 @@
 //! Compares every function and comparison operator on every pair of types with MySQL or MariaDB. Random
 //! statements rarely produce these combinations.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use crate::client::{Client, Outcome, Row};
-use crate::compare::{ComparisonMode, difference, fault};
+use crate::check::{Case, CaseRunner, DATABASE, OracleKind};
+use crate::client::Outcome;
+use crate::compare::ComparisonMode;
+use crate::excuses::Excuses;
 use crate::generator::{Dialect, FUNCTION_TABLES, Function};
-use crate::known_differences::KnownDifferences;
+use crate::round::script;
 use crate::server::Server;
+use crate::tree::Tree;
 
 /// The column types and their sample values. The table also has a final row of NULLs.
 const COLUMNS: &[(&str, [&str; 6])] = &[
@@ -86,28 +89,29 @@ const COLUMNS: &[(&str, [&str; 6])] = &[
 ];
 
 /// Runs the comparison and returns a report for each function that differs.
-pub async fn pairs(program: &Path, peer: Option<&Path>, arbiters: &[PathBuf]) -> Result<Vec<String>, String> {
-    let mut others = Vec::new();
-    for arbiter in arbiters {
-        others.push(Server::peer(Some(arbiter)).await?);
-    }
+pub async fn pairs(program: &Path, peer: Option<&Path>) -> Result<Vec<String>, String> {
     let (other, dialect) = Server::peer(peer).await?;
     let ilmenite = Server::ilmenite(program).await?;
+    // Leave out the JSON column for MariaDB, which treats JSON as text.
+    let columns = COLUMNS.len() - usize::from(dialect == Dialect::MariaDb);
     let mut stand = TypePairRunner {
-        ours: Client::ours(ilmenite.place.clone()),
-        peer: Client::new(other.place.clone()),
-        known: KnownDifferences::new()?,
-        arbiters: others
-            .iter()
-            .map(|(server, dialect)| (Client::new(server.place.clone()), *dialect))
-            .collect(),
-        // Leave out the JSON column for MariaDB, which treats JSON as text.
-        columns: COLUMNS.len() - usize::from(dialect == Dialect::MariaDb),
+        runner: CaseRunner::new(&ilmenite, std::slice::from_ref(&other), DATABASE),
+        excuses: Excuses::new()?,
+        setup: setup(columns),
     };
-    stand.fill().await?;
+    let session = SESSION.map(String::from);
+    stand.runner.greet(&session, &session);
+    stand.runner.fresh(&stand.setup).await;
+    stand.runner.ours.run("SELECT 1 FROM t").await.into_rows()?;
     let mut found = Vec::new();
     for function in FUNCTION_TABLES.iter().copied().flatten() {
-        let differences = stand.function(function).await;
+        let takes_two = function.1.chars().filter(|letter| *letter != 's').count() > 1;
+        let mut differences = Vec::new();
+        for one in 0..columns {
+            for other in 0..if takes_two { columns } else { 1 } {
+                differences.extend(stand.call(function, one, other, takes_two).await?);
+            }
+        }
         if !differences.is_empty() {
             let text = format!("-- {}\n{}", function.0, differences.join("\n"));
             println!("{text}");
@@ -117,124 +121,80 @@ pub async fn pairs(program: &Path, peer: Option<&Path>, arbiters: &[PathBuf]) ->
     Ok(found)
 }
 
+const SESSION: [&str; 2] = [
+    "SET NAMES utf8mb4 COLLATE utf8mb4_general_ci",
+    "SET time_zone = '+00:00', sql_mode = ''",
+];
+
+/// Returns the statements that create and fill a table with the first `count` columns.
+fn setup(count: usize) -> Vec<Tree> {
+    let columns = COLUMNS[..count].iter().enumerate();
+    let columns: Vec<String> = columns.map(|(at, (ty, _))| format!("c{at} {ty} NULL")).collect();
+    let mut statements = vec![format!(
+        "CREATE TABLE t (id INT PRIMARY KEY, {})",
+        columns.join(", ")
+    )];
+    for row in 0..=COLUMNS[0].1.len() {
+        let values = COLUMNS[..count].iter().map(|(_, values)| values.get(row));
+        let values: Vec<&str> = values.map(|value| value.copied().unwrap_or("NULL")).collect();
+        statements.push(format!("INSERT INTO t VALUES ({row}, {})", values.join(", ")));
+    }
+    statements.into_iter().map(Tree::text).collect()
+}
+
 struct TypePairRunner {
-    ours: Client,
-    peer: Client,
-    /// The additional reference servers. A difference is reported only if all of them that support the
-    /// function agree with the main reference server.
-    arbiters: Vec<(Client, Dialect)>,
-    known: KnownDifferences,
-    columns: usize,
+    runner: CaseRunner,
+    excuses: Excuses,
+    setup: Vec<Tree>,
 }
 
 impl TypePairRunner {
-    async fn fill(&mut self) -> Result<(), String> {
-        let columns = COLUMNS[..self.columns].iter().enumerate();
-        let columns: Vec<String> = columns.map(|(at, (ty, _))| format!("c{at} {ty} NULL")).collect();
-        let mut statements = vec![
-            "CREATE DATABASE pairs COLLATE utf8mb4_bin".to_owned(),
-            "USE pairs".to_owned(),
-            format!("CREATE TABLE t (id INT PRIMARY KEY, {})", columns.join(", ")),
-        ];
-        for row in 0..=COLUMNS[0].1.len() {
-            let values = COLUMNS[..self.columns].iter().map(|(_, values)| values.get(row));
-            let values: Vec<&str> = values.map(|value| value.copied().unwrap_or("NULL")).collect();
-            statements.push(format!("INSERT INTO t VALUES ({row}, {})", values.join(", ")));
-        }
-        let arbiters = self.arbiters.iter_mut().map(|(client, _)| client);
-        for client in arbiters.chain([&mut self.ours, &mut self.peer]) {
-            client.greet(vec![
-                "SET NAMES utf8mb4 COLLATE utf8mb4_general_ci".into(),
-                "SET time_zone = '+00:00'".into(),
-                "SET sql_mode = ''".into(),
-            ]);
-            for sql in &statements {
-                if let Outcome::Error { text, .. } | Outcome::Broken(text) = client.run(sql).await {
-                    return Err(format!("{text}: {sql}"));
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Compares one function and returns a line for each pair of types on which the results differ.
-    async fn function(&mut self, function: &Function) -> Vec<String> {
-        let takes_two = function.1.chars().filter(|letter| *letter != 's').count() > 1;
-        let mut differences = Vec::new();
-        for one in 0..self.columns {
-            for other in 0..if takes_two { self.columns } else { 1 } {
-                differences.extend(self.call(function, one, other, takes_two).await);
-            }
-        }
-        differences
-    }
-
+    /// Compares one function on one pair of types, and describes an unexplained difference.
     async fn call(
         &mut self,
         function: &Function,
         one: usize,
         other: usize,
         takes_two: bool,
-    ) -> Option<String> {
+    ) -> Result<Option<String>, String> {
         let call = filled(function, &format!("x.c{one}"), &format!("y.c{other}"));
         let (second, from, order) = match takes_two {
             true => (format!("y.c{other}"), "t x, t y", "x.id, y.id"),
             false => ("NULL".to_owned(), "t x", "x.id"),
         };
         let sql = format!("SELECT x.c{one}, {second}, {call} FROM {from} ORDER BY {order}");
-        let (ours, theirs) = (self.ours.run(&sql).await, self.peer.run(&sql).await);
-        let given = ComparisonMode {
-            order: true,
-            ..ComparisonMode::ROWS
+        let case = Case {
+            way: OracleKind::Peer,
+            given: ComparisonMode {
+                order: true,
+                ..ComparisonMode::ROWS
+            },
+            setup: self.setup.clone(),
+            subject: vec![Tree::text(sql)],
         };
-        let kind = fault(&ours).or_else(|| difference(&ours, &theirs, given))?;
-        let types = format!("{}, {}", COLUMNS[one].0, COLUMNS[other].0);
-        if fault(&ours).is_some() {
-            return Some(format!("   {types}: {kind}"));
-        }
-        let mut opinions = Vec::new();
-        for (arbiter, dialect) in &mut self.arbiters {
-            if *dialect != Dialect::MariaDb || !(call.contains("JSON") || call.contains("MEMBER")) {
-                opinions.push(arbiter.run(&sql).await);
+        let Some(found) = self.runner.differs(&case).await else {
+            return Ok(None);
+        };
+        let script = script(&SESSION.map(String::from), &case, &found);
+        let cause = self
+            .excuses
+            .cause(&mut self.runner, &case, &found, &script)
+            .await?;
+        self.runner.fresh(&self.setup).await;
+        let detail = match &found.seen[..] {
+            [(_, Outcome::Rows(ours)), (_, Outcome::Rows(theirs))] => {
+                let rows = ours.iter().zip(theirs).find(|(ours, theirs)| ours != theirs);
+                rows.map(|(ours, theirs)| {
+                    format!("Ilmenite returns {ours:?} and the reference returns {theirs:?}")
+                })
             }
-        }
-        // Format the case like the reproduction script of a minimized random test, so that the patterns in
-        // `known.txt` match it.
-        let case = |values: &str, ours: &str, theirs: &str| {
-            format!(
-                "Peer: {kind}\nCREATE TABLE t (a {types}); {values}, ); SELECT {call}\n--   {ours}\n-- the other server\n--   {theirs}\n"
-            )
+            _ => None,
         };
-        let (Outcome::Rows(ours), Outcome::Rows(theirs)) = (&ours, &theirs) else {
-            let is_disputed = opinions
-                .iter()
-                .any(|opinion| difference(opinion, &theirs, given).is_some());
-            let is_known = is_disputed || self.known.reason(&case("", "", "")).is_some();
-            return (!is_known).then(|| format!("   {types}: {kind}"));
-        };
-        let cell = |row: &Row, at: usize| row[at].clone().unwrap_or_else(|| "NULL".to_owned());
-        let is_agreed = |at: &usize| {
-            opinions.iter().all(|opinion| matches!(opinion, Outcome::Rows(rows) if rows.get(*at).is_some_and(|row| row[2] == theirs[*at][2])))
-        };
-        let mut agreed = (0..ours.len().min(theirs.len()))
-            .filter(is_agreed)
-            .map(|at| (&ours[at], &theirs[at]));
-        let unknown = agreed.find(|(ours, theirs)| {
-            let values = format!("{}), {}", cell(ours, 0), cell(ours, 1));
-            ours != theirs
-                && self
-                    .known
-                    .reason(&case(&values, &cell(ours, 2), &cell(theirs, 2)))
-                    .is_none()
-        });
-        unknown.map(|(ours, theirs)| {
-            let (a, b) = (cell(ours, 0), cell(ours, 1));
-            format!(
-                "   {types}: for {a} and {b}, Ilmenite returns {} and the reference returns {}",
-                cell(ours, 2),
-                cell(theirs, 2)
-            )
-        })
+        let (types, detail) = (
+            format!("{}, {}", COLUMNS[one].0, COLUMNS[other].0),
+            detail.unwrap_or(found.kind),
+        );
+        Ok(cause.is_none().then(|| format!("   {types}: {detail}")))
     }
 }
 

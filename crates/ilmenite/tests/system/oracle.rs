@@ -26,9 +26,7 @@ async fn check_queries(family: ComparisonTarget, store: StoreKind, rounds: u64) 
         server: env!("CARGO_BIN_EXE_ilmenite").into(),
         store,
         family,
-        peer: None,
-        arbiters: Vec::new(),
-        disputed: false,
+        peer: (family == ComparisonTarget::BesideMysql).then(mysqld_program),
         seeds: vec![seed()],
         rounds,
         patience: TIME_BUDGET,
@@ -53,6 +51,22 @@ async fn queries_return_the_same_results_with_pushdown_on_and_off() {
         rounds(1, 20),
     )
     .await;
+}
+
+/// Every fifth statement is prepared, and sends typed parameters through the binary protocol.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MySQL"]
+async fn queries_and_writes_match_mysql() {
+    check_queries(ComparisonTarget::BesideMysql, StoreKind::Embedded, rounds(4, 40)).await;
+}
+
+#[tokio::test]
+#[ignore = "needs MySQL"]
+async fn excuses_explain_their_examples_but_not_their_neighbours() {
+    let found =
+        ilmenite_oracle::excuses(env!("CARGO_BIN_EXE_ilmenite").as_ref(), Some(&mysqld_program())).await;
+    let found = found.expect("the servers start");
+    assert!(found.is_empty(), "{}", found.join("\n"));
 }
 
 /// Runs random sequences of schema changes and transactions, and compares the results with MySQL's.

@@ -31,9 +31,8 @@ impl Column {
     fn definition(&self) -> Tree {
         // Write NULL explicitly, because a TIMESTAMP column would otherwise get an implicit default.
         let null = if self.may_be_null { "NULL" } else { "NOT NULL" };
-        // Allow test case minimization to replace the column type with INT. Otherwise, a type that is
-        // irrelevant to a difference would prevent consulting reference servers that do not support that
-        // type.
+        // Allow test case minimization to replace the column type with INT. A type that remains is then
+        // relevant to the difference.
         let ty = Tree::text(&self.ty.sql).or("INT");
         let default = self.default.iter().map(|value| format!(" DEFAULT {value}"));
         let default = Tree::optional(Tree::text(default.collect::<String>()));

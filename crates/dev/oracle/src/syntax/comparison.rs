@@ -2,9 +2,11 @@
 
 use regex::{Captures, Regex};
 
+use super::derivation::Derivation;
 use super::grammar::JOIN_TABLES;
 use crate::client::{Client, Outcome, ServerEndpoint};
 use crate::compare::{self, ComparisonMode};
+use crate::excuses::examples::{answer, falsified};
 
 const SCHEMA: &str = r#"CREATE DATABASE syntax COLLATE utf8mb4_0900_ai_ci;
     USE syntax;
@@ -36,8 +38,6 @@ const PLAIN_PLANS: &str = "SET optimizer_switch = 'derived_merge=off,semijoin=of
 pub(super) enum Verdict {
     BothAccept,
     BothReject,
-    /// One server failed on a value, such as an overflow, that the other did not have to compute.
-    ValueError,
     Different(Difference),
 }
 
@@ -45,6 +45,8 @@ pub(super) struct Difference {
     pub kind: String,
     /// The outcomes on both servers, as comment lines.
     pub details: String,
+    /// The outcomes as an excuse records them.
+    pub answers: String,
     /// The byte offset at which MySQL reports a syntax error.
     pub error_offset: Option<usize>,
 }
@@ -60,6 +62,8 @@ pub(super) struct Comparison {
     /// The connections to the server under test and to MySQL.
     clients: [Client; 2],
     pub keywords: Vec<String>,
+    /// Whether Ilmenite's answers are replaced with wrong ones, to test the excuses.
+    pub falsifies: bool,
     /// Matches a word, a string or a quoted name.
     word: Regex,
 }
@@ -106,6 +110,7 @@ impl Comparison {
         Ok(Comparison {
             clients,
             keywords,
+            falsifies: false,
             word,
         })
     }
@@ -136,7 +141,7 @@ impl Comparison {
         while let Some((text, offset, is_first)) = pending.pop() {
             for quoted in self.with_quoted_word(&text, offset) {
                 match self.run_pair(sql, &quoted).await {
-                    Verdict::BothAccept | Verdict::ValueError => return true,
+                    Verdict::BothAccept => return true,
                     Verdict::Different(Difference {
                         error_offset: Some(next),
                         ..
@@ -171,13 +176,56 @@ impl Comparison {
         self.run_pair(sql, sql).await
     }
 
-    async fn run_pair(&mut self, sql: &str, mysql_sql: &str) -> Verdict {
+    /// Returns whether a statement fails on only one server because of an expression that fails on both when
+    /// it is evaluated alone, with the same error. See [`crate::evaluation_order`].
+    pub(super) async fn fails_alike(&mut self, statement: &Derivation, difference: &Difference) -> bool {
+        let Some(Ok(code)) = difference
+            .kind
+            .split_once(" fails, with ")
+            .map(|(_, code)| code.parse::<u16>())
+        else {
+            return false;
+        };
+        let is_write = ["INSERT", "REPLACE", "UPDATE", "DELETE"]
+            .iter()
+            .any(|word| statement.tokens().contains(word));
+        let write = if is_write { "INSERT INTO one " } else { "" };
+        for node in statement
+            .nodes()
+            .into_iter()
+            .filter(|node| node.tokens().len() > 1)
+        {
+            let probe = |rows: &str| format!("{write}SELECT LENGTH(( {} )) FROM t WHERE {rows}", node.sql());
+            let mut fails_on_values = true;
+            for client in &mut self.clients {
+                // An error that also occurs without rows is one of syntax or of name resolution.
+                fails_on_values = fails_on_values
+                    && matches!(observe(client, &probe("TRUE")).await.outcome, Outcome::Error { code: own, .. } if own == code)
+                    && matches!(client.run(&probe("FALSE")[write.len()..]).await, Outcome::Rows(_));
+            }
+            if fails_on_values {
+                return true;
+            }
+        }
+        false
+    }
+
+    pub(super) async fn run_pair(&mut self, sql: &str, mysql_sql: &str) -> Verdict {
         let [ours, mysql] = &mut self.clients;
-        let (ours, mysql) = tokio::join!(observe(ours, sql), observe(mysql, mysql_sql));
+        let (mut ours, mysql) = tokio::join!(observe(ours, sql), observe(mysql, mysql_sql));
+        if self.falsifies {
+            ours.outcome = falsified(ours.outcome);
+        }
+        let outcomes = [&ours.outcome, &mysql.outcome];
         let error_offset = syntax_error_offset(mysql_sql, &mysql.outcome);
         let different = |kind: &str, ours: String, mysql: String| {
             let details = format!("-- Ilmenite: {ours:.300}\n-- MySQL:    {mysql:.300}");
+            let answers = match kind.starts_with("column") || kind.starts_with("the table") {
+                true => format!("{ours:.300} versus {mysql:.300}"),
+                false => outcomes.map(answer).join(" versus "),
+            };
             Verdict::Different(Difference {
+                answers,
                 kind: kind.into(),
                 error_offset,
                 details,
@@ -194,10 +242,8 @@ impl Comparison {
                 .replace("the second", "MySQL");
             return different(&kind, describe(&ours.outcome), describe(&mysql.outcome));
         }
-        match [&ours, &mysql].map(|side| matches!(side.outcome, Outcome::Error { .. })) {
-            [true, true] => return Verdict::BothReject,
-            [false, false] => {}
-            _ => return Verdict::ValueError,
+        if matches!(ours.outcome, Outcome::Error { .. }) {
+            return Verdict::BothReject;
         }
         let mut states = ours.state.iter().zip(&mysql.state);
         if let Some((ours, mysql)) = states.find(|(ours, mysql)| differ(ours, mysql).is_some()) {

@@ -25,7 +25,7 @@ pub(super) enum Derivation {
 
 impl Derivation {
     /// Returns this node and all its descendants, parents first.
-    fn nodes(&self) -> Vec<&Derivation> {
+    pub(super) fn nodes(&self) -> Vec<&Derivation> {
         let (mut nodes, mut pending) = (Vec::new(), vec![self]);
         while let Some(node) = pending.pop() {
             nodes.push(node);
