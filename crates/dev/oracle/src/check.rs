@@ -9,11 +9,10 @@ use std::collections::BTreeMap;
 use mysql_async::Value;
 
 use crate::client::{Client, Outcome};
-use crate::compare::{ComparisonMode, difference, fault};
-use crate::excuses::Rewrite;
-use crate::excuses::examples::falsified;
+use crate::compare::{ComparisonMode, difference, falsified, fault};
 use crate::generator::DEFAULT_SETTINGS;
 use crate::parameters::{self, unescaped};
+use crate::rewrite::Rewrite;
 use crate::server::Server;
 use crate::tree::{Style, Tree};
 use pushdown::PushdownCounts;

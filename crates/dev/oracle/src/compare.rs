@@ -107,6 +107,32 @@ pub(crate) fn is_repeated(before: &Outcome, now: &Outcome, given: ComparisonMode
     }
 }
 
+/// Returns the wrong answer of a plausible bug: a lost row, a wrong count, or a missing error.
+pub(crate) fn falsified(outcome: Outcome) -> Outcome {
+    match outcome {
+        Outcome::Rows(mut rows) => {
+            rows.pop();
+            Outcome::Rows(rows)
+        }
+        Outcome::Done { affected } => Outcome::Done {
+            affected: affected + 1,
+        },
+        Outcome::Error { .. } | Outcome::Broken(_) => Outcome::Done { affected: 0 },
+    }
+}
+
+/// Formats an outcome for the `answers` line of an excuse.
+pub(crate) fn answer(outcome: &Outcome) -> String {
+    match outcome.clone() {
+        Outcome::Error { code, .. } => format!("error {code}"),
+        Outcome::Rows(mut rows) => {
+            rows.sort();
+            Outcome::Rows(rows).to_string().replace(char::is_control, "?")
+        }
+        other => other.to_string(),
+    }
+}
+
 /// Normalizes rows by removing the aspects that are not compared.
 fn prepared(rows: &[Row], given: ComparisonMode) -> Vec<Row> {
     let mut rows = rows.to_vec();

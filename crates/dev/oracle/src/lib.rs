@@ -45,6 +45,7 @@ mod parameters;
 mod plain_plan;
 mod programs;
 mod reduce;
+mod rewrite;
 mod rng;
 mod round;
 mod run;

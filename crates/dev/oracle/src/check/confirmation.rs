@@ -3,7 +3,7 @@
 use super::{Case, CaseRunner, Difference, TABLES};
 use crate::client::Outcome;
 use crate::compare::{ComparisonMode, is_repeated};
-use crate::excuses::Rewrite;
+use crate::rewrite::Rewrite;
 use crate::tree::Style;
 
 impl CaseRunner {

@@ -2,14 +2,13 @@
 //!
 //! - The *example* must still have both recorded answers, and its excuse must explain the difference.
 //! - The *neighbour* is a similar statement on which the servers agree. The test falsifies Ilmenite's answer
-//!   with [`falsified`], and no excuse may explain the resulting difference.
+//!   with [`crate::compare::falsified`], and no excuse may explain the resulting difference.
 
 use std::path::Path;
 
 use super::{Excuse, Excuses};
 use crate::check::{Case, CaseRunner, DATABASE, OracleKind};
-use crate::client::Outcome;
-use crate::compare::ComparisonMode;
+use crate::compare::{ComparisonMode, answer};
 use crate::round::script;
 use crate::server::Server;
 use crate::tree::Tree;
@@ -31,32 +30,6 @@ pub async fn excuses(server: &Path, mysqld: Option<&Path>) -> Result<Vec<String>
     }
     failures.extend(crate::syntax::test_excuses(&ilmenite, &mysql).await?);
     Ok(failures)
-}
-
-/// Returns the wrong answer of a plausible bug: a lost row, a wrong count, or a missing error.
-pub(crate) fn falsified(outcome: Outcome) -> Outcome {
-    match outcome {
-        Outcome::Rows(mut rows) => {
-            rows.pop();
-            Outcome::Rows(rows)
-        }
-        Outcome::Done { affected } => Outcome::Done {
-            affected: affected + 1,
-        },
-        Outcome::Error { .. } | Outcome::Broken(_) => Outcome::Done { affected: 0 },
-    }
-}
-
-/// Formats an outcome for the `answers` line of an excuse.
-pub(crate) fn answer(outcome: &Outcome) -> String {
-    match outcome.clone() {
-        Outcome::Error { code, .. } => format!("error {code}"),
-        Outcome::Rows(mut rows) => {
-            rows.sort();
-            Outcome::Rows(rows).to_string().replace(char::is_control, "?")
-        }
-        other => other.to_string(),
-    }
 }
 
 impl Excuse {

@@ -5,8 +5,7 @@ use regex::{Captures, Regex};
 use super::derivation::Derivation;
 use super::grammar::JOIN_TABLES;
 use crate::client::{Client, Outcome, ServerEndpoint};
-use crate::compare::{self, ComparisonMode};
-use crate::excuses::examples::{answer, falsified};
+use crate::compare::{self, ComparisonMode, answer, falsified};
 
 const SCHEMA: &str = r#"CREATE DATABASE syntax COLLATE utf8mb4_0900_ai_ci;
     USE syntax;
