@@ -1,0 +1,1 @@
+"""The parts of `scripts/real-drivers`, which compares Ilmenite with MySQL through real drivers."""
