@@ -79,6 +79,7 @@ SLICES = [
             f'{ORACLE} --minutes 2 --family beside-mysql --peer "$ILMENITE_MYSQLD"',
         ),
     ),
+    Slice("drivers", commands=('scripts/real-drivers "$programs/ilmenite" all',)),
     Slice("memory", modules("survival::memory::memory_hungry")),
     Slice("survival", modules("survival", "memory")),
     Slice("server", "ilmenite/"),
