@@ -61,6 +61,8 @@ pub(crate) struct Cursor<'t> {
     /// The column names in a stored text, which `grammar::legacy` collects on first use.
     pub legacy_names: OnceCell<HashMap<String, Option<String>>>,
     pub source: SourceClauses,
+    /// Whether this is the second attempt at a statement that MySQL's grammar rejects.
+    is_retry: bool,
     /// The tokens from the start of the text to the next semicolon.
     visible: &'t [Lexeme<'t>],
     at: usize,
@@ -78,6 +80,7 @@ impl<'t> Cursor<'t> {
             facts: StatementFacts::default(),
             legacy_names: OnceCell::new(),
             source: SourceClauses::default(),
+            is_retry: false,
             visible: &[],
             at: 0,
             nesting: 0,
@@ -85,6 +88,28 @@ impl<'t> Cursor<'t> {
         };
         cursor.find_semicolon();
         cursor
+    }
+
+    /// Returns a cursor for a second attempt from the token `at`, which also accepts released syntax.
+    pub(crate) fn for_retry(&self, at: usize, mode: LexMode) -> Self {
+        let mut cursor = Cursor::new(self.text, self.lexed, mode);
+        (cursor.at, cursor.is_retry) = (at, true);
+        cursor.find_semicolon();
+        cursor
+    }
+
+    /// Continues after the tokens that the cursor of a second attempt has consumed.
+    pub(crate) fn resume_after(&mut self, retry: Self) {
+        *self = Cursor {
+            is_retry: false,
+            ..retry
+        };
+    }
+
+    /// Returns whether the syntax of other dialects, which released versions accepted, is allowed.
+    #[inline]
+    pub(crate) fn allows_legacy(&self) -> bool {
+        self.mode.stored || self.is_retry
     }
 
     fn find_semicolon(&mut self) {

@@ -12,7 +12,8 @@
 //!
 //! 1. MySQL's.
 //! 2. Extensions, which released versions executed with their evident meaning. Comments mark each of them.
-//! 3. Under `LexMode::stored`, syntax that released versions accepted but ignored. Most of it is in `legacy`.
+//! 3. Syntax that released versions accepted but ignored. Most of it is in `legacy`. It is allowed in stored
+//!    text, and in a second attempt at a statement that has failed to parse, which then raises a warning.
 
 mod call;
 mod cast;

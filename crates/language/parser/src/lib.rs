@@ -139,7 +139,7 @@ fn parse_within(text: &[u8], mode: LexMode, held: &mut MemoryReservation) -> Res
     let c = &mut Cursor::new(text, &lexed, mode);
     let mut statements = Vec::with_capacity(1);
     loop {
-        let parsed = match parse_next(c).map_err(|failure| failure_error(failure, text)) {
+        let parsed = match parse_or_retry(c).map_err(|failure| failure_error(failure, text)) {
             Ok(parsed) => parsed,
             Err(error) if statements.is_empty() => return Err(error),
             Err(error) => {
@@ -164,8 +164,30 @@ pub fn is_incomplete(text: &[u8], mode: LexMode) -> bool {
     let Ok(lexed) = lexer::tokenize(text, mode, &mut || true) else {
         return false;
     };
-    let parsed = parse_next(&mut Cursor::new(text, &lexed, mode));
+    let mut c = Cursor::new(text, &lexed, mode);
+    let parsed = parse_next(&mut c).or_else(|failure| match failure {
+        cursor::ParseFailure::At(offset) if offset < text.len() => parse_next(&mut c.for_retry(0, mode)),
+        other => Err(other),
+    });
     matches!(parsed, Err(cursor::ParseFailure::At(offset)) if offset >= text.len())
+}
+
+/// Parses the statement at the cursor. After a syntax error, it tries again with the syntax that released
+/// versions accepted. If that succeeds, the error becomes a warning.
+fn parse_or_retry(c: &mut Cursor) -> Parse<Option<ParsedStatement>> {
+    let (first, mode) = (c.index(), c.mode);
+    match parse_next(c) {
+        Err(cursor::ParseFailure::At(offset)) if !mode.stored => {
+            let mut retry = c.for_retry(first, mode);
+            let Ok(Some(mut parsed)) = parse_next(&mut retry) else {
+                return Err(cursor::ParseFailure::At(offset));
+            };
+            c.resume_after(retry);
+            parsed.warnings.push(syntax_error(c.text, offset));
+            Ok(Some(parsed))
+        }
+        other => other,
+    }
 }
 
 /// Parses the statement at the cursor. A lone comment does nothing, and white space alone is not a statement.

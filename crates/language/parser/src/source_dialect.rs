@@ -19,6 +19,13 @@ pub fn parse_source(text: &[u8], mode: LexMode) -> (Result<Statement>, SourceCla
     };
     let mut c = Cursor::new(text, &lexed, mode);
     let parsed = logged_statement(&mut c).map_err(|failure| failure_error(failure, text));
+    // The log of another Ilmenite server can have the syntax that it accepts with a warning.
+    if parsed.is_err() && mode.source != Some(SourceDialect::Mariadb) {
+        let mut retry = c.for_retry(0, mode);
+        if let Ok(statement) = logged_statement(&mut retry) {
+            return (Ok(statement), retry.source);
+        }
+    }
     (parsed, c.source)
 }
 

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use super::cast::{cast, cast_end, cast_to, convert, using_charset};
-use super::name::{any_name, name};
+use super::name::{any_name, is_at_name, name};
 use super::operand::{is_string_literal, literal, time_unit};
 use super::operator::{Precedence, expr, interval_or_expr, tighter_than};
 use super::query::order_by;
@@ -145,7 +145,7 @@ pub(super) fn call(c: &mut Cursor) -> Parse<Expr> {
     let signature = signature(upper);
     if signature.is_none() && token.identifier().is_none() {
         // Released versions called a stored function with a reserved name even without quotes.
-        c.require(c.mode.stored)?;
+        c.require(c.mode.stored || (c.allows_legacy() && is_at_name(c)))?;
         function.quoted = function.database.is_none();
     }
     function.name = any_name(c)?;
@@ -178,7 +178,11 @@ fn arguments(c: &mut Cursor, counts: RangeInclusive<usize>) -> Parse<Vec<Expr>> 
     let mut more = *counts.end() > 0 && !c.peek_symbol(Symbol::RParen);
     while more {
         // As an extension, ALL may precede the first argument.
-        if c.mode.stored || (args.is_empty() && c.peek_word("ALL")) {
+        // Ignoring the DISTINCT of `SUM(ALL DISTINCT a)` would give a wrong answer.
+        let is_repeated = c.lexed.tokens[c.index() - 1]
+            .token
+            .is_any_word(&["ALL", "DISTINCT"]);
+        if c.mode.stored || (c.allows_legacy() && !is_repeated) || (args.is_empty() && c.peek_word("ALL")) {
             c.any_word(&["ALL", "DISTINCT"]);
         }
         args.push(expr(c)?);
@@ -252,7 +256,7 @@ fn get_format(c: &mut Cursor) -> Parse<Expr> {
     }
     let kind = match c.any_word(&["DATE", "TIME", "DATETIME", "TIMESTAMP"]) {
         Some(kind) => kind,
-        None if c.mode.stored => any_name(c).map(|_| "DATETIME")?,
+        None if c.allows_legacy() => any_name(c).map(|_| "DATETIME")?,
         None => return c.stop(),
     };
     Ok(Expr::GetFormat {

@@ -98,7 +98,7 @@ fn insert(c: &mut Cursor) -> Parse<Box<Insert>> {
         }
     };
     let (mut row_alias, mut on_duplicate) = (None, Vec::new());
-    if !replace || c.mode.stored {
+    if !replace || c.allows_legacy() {
         let ends_with_rows = match &source {
             InsertSource::Query(query) => matches!(query.body, QueryBody::Parenthesized(_)),
             InsertSource::Rows { .. } => true,

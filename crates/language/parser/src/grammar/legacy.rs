@@ -1,5 +1,5 @@
-//! Skips the clauses of other dialects that released versions accepted and ignored. Stored views and programs
-//! may contain them. Without `LexMode::stored` these functions consume nothing, so new statements are rejected.
+//! Skips the clauses of other dialects that released versions accepted and ignored. These functions consume
+//! nothing unless `Cursor::allows_legacy` holds, so they cannot change the meaning of a valid MySQL statement.
 
 use std::collections::HashMap;
 
@@ -12,14 +12,14 @@ use crate::token::{Lexeme, Symbol, Token};
 
 /// Skips the type in `alias (column type)`.
 pub(super) fn column_type(c: &mut Cursor) -> Parse<()> {
-    if c.mode.stored && c.peek().name().is_some() {
+    if c.allows_legacy() && c.peek().name().is_some() {
         data_type(c)?;
     }
     Ok(())
 }
 
 pub(super) fn after_call(c: &mut Cursor) -> Parse<()> {
-    if !c.mode.stored {
+    if !c.allows_legacy() {
         return Ok(());
     }
     if c.words(&["WITHIN", "GROUP"]) {
@@ -31,22 +31,38 @@ pub(super) fn after_call(c: &mut Cursor) -> Parse<()> {
     Ok(())
 }
 
-pub(super) fn before_table_alias(c: &mut Cursor) {
-    if c.mode.stored {
-        c.words(&["WITH", "ORDINALITY"]);
+const SAMPLING_METHODS: [&str; 4] = ["BERNOULLI", "SYSTEM", "ROW", "BLOCK"];
+
+pub(super) fn before_table_alias(c: &mut Cursor) -> Parse<()> {
+    if !c.allows_legacy() {
+        return Ok(());
     }
+    c.words(&["WITH", "ORDINALITY"]);
+    // The words that begin a sample are not reserved, so they are an alias unless a method or a size follows.
+    let next = c.peek_at(1);
+    if next.is_any_word(&SAMPLING_METHODS)
+        || matches!(next, Token::Number(_))
+        || (next.is(Symbol::LParen) && matches!(c.peek_at(2), Token::Number(_)))
+    {
+        sample(c)?;
+    }
+    Ok(())
 }
 
 pub(super) fn after_table_alias(c: &mut Cursor) -> Parse<()> {
-    if !c.mode.stored {
+    if !c.allows_legacy() {
         return Ok(());
     }
     column_list(c)?;
     if c.peek_at(1).is(Symbol::LParen) && c.word("WITH") {
         c.parenthesized_list(false, Cursor::expr)?;
     }
+    sample(c)
+}
+
+fn sample(c: &mut Cursor) -> Parse<()> {
     if c.any_word(&["TABLESAMPLE", "SAMPLE"]).is_some() {
-        c.any_word(&["BERNOULLI", "SYSTEM", "ROW", "BLOCK"]);
+        c.any_word(&SAMPLING_METHODS);
         let amount = |c: &mut Cursor| c.expr().map(|_| c.any_word(&["ROWS", "PERCENT"]));
         match c.peek() {
             Token::Symbol(Symbol::LParen) => c.parenthesized(amount)?,
@@ -60,14 +76,14 @@ pub(super) fn after_table_alias(c: &mut Cursor) -> Parse<()> {
 }
 
 pub(super) fn before_join(c: &mut Cursor) {
-    if c.mode.stored {
+    if c.allows_legacy() {
         c.word("GLOBAL");
     }
 }
 
 /// Skips SQLite's `OR action` after INSERT or UPDATE.
 pub(super) fn conflict_action(c: &mut Cursor) -> Parse<()> {
-    if c.mode.stored && c.word("OR") {
+    if c.allows_legacy() && c.word("OR") {
         c.expect_any_word(&["REPLACE", "ROLLBACK", "ABORT", "FAIL"])?;
     }
     Ok(())

@@ -31,6 +31,7 @@ pub(super) fn is_at_name(c: &Cursor) -> bool {
 /// the token after it follows an operand. Such a name is an extension.
 pub(super) fn is_at_keyword_column(c: &Cursor) -> bool {
     let is_prefix = match c.peek().reserved() {
+        "NOT" | "EXISTS" if c.allows_legacy() && !is_before_keyword_column(c) => true,
         "" | "NULL" | "TRUE" | "FALSE" | "NOT" | "EXISTS" => return false,
         "CASE" | "BINARY" | "SELECT" | "WHEN" => true,
         _ if is_at_name(c) => return false,
@@ -50,6 +51,17 @@ pub(super) fn is_at_keyword_column(c: &Cursor) -> bool {
             "GROUP" | "LIMIT" | "NOT" | "ORDER" | "WHEN" => !is_prefix,
             _ => !is_prefix && next.is_word("END"),
         },
+    }
+}
+
+/// Returns whether the word after the next token may itself be a column, as in `NOT desc` or `NOT like = 1`.
+fn is_before_keyword_column(c: &Cursor) -> bool {
+    match (c.peek_at(1).reserved(), c.peek_at(2)) {
+        ("", _) => false,
+        ("ASC" | "DESC" | "REGEXP", _) => true,
+        (_, Token::Symbol(Symbol::LParen | Symbol::Question)) => false,
+        (_, Token::Symbol(_) | Token::End) => true,
+        (_, after) => after.is_any_word(&["AND", "OR", "FROM", "IS", "THEN"]),
     }
 }
 
@@ -129,7 +141,7 @@ pub(crate) fn alias(c: &mut Cursor) -> Parse<Option<String>> {
     let is_required = c.word("AS");
     match c.peek() {
         next if next.identifier().is_some() || c.peek_string() => any_name(c).map(Some),
-        Token::UserVariable(name) if c.mode.stored => c.take(|_| Some(Some(format!("@{name}")))),
+        Token::UserVariable(name) if c.allows_legacy() => c.take(|_| Some(Some(format!("@{name}")))),
         _ => c.require(!is_required).map(|()| None),
     }
 }

@@ -165,7 +165,8 @@ fn rest_of_query(c: &mut Cursor, first: QueryBody, owner: QueryOwner) -> Parse<B
         };
         let all = keeps_duplicates(c);
         // The rows of an INSERT cannot follow its query.
-        if owner == QueryOwner::Insert && !c.mode.stored && !c.peek_word_at(1, "ROW") && c.word("VALUES") {
+        if owner == QueryOwner::Insert && !c.allows_legacy() && !c.peek_word_at(1, "ROW") && c.word("VALUES")
+        {
             return c.stop();
         }
         let operand = block(c, owner)?;

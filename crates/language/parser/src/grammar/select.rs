@@ -84,7 +84,7 @@ fn modifiers(c: &mut Cursor, select: &mut Select) -> Parse<()> {
 
 fn from(c: &mut Cursor) -> Parse<Vec<TableRef>> {
     if c.word("DUAL") {
-        if c.mode.stored {
+        if c.allows_legacy() {
             alias(c)?;
         }
         return Ok(Vec::new());

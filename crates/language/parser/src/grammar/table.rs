@@ -71,7 +71,7 @@ fn joins(c: &mut Cursor, first: TableRef) -> Parse<TableRef> {
     }
     for step in &mut steps {
         if step.condition.is_none() && matches!(step.kind, JoinKind::Left | JoinKind::Right) {
-            c.require(c.mode.stored)?;
+            c.require(c.allows_legacy())?;
             step.condition = Some(JoinCondition::On(Expr::Literal(Literal::Bool(true))));
         }
     }
@@ -210,14 +210,14 @@ pub(super) fn named_table(c: &mut Cursor) -> Parse<NamedTable> {
 
 pub(super) fn partitions(c: &mut Cursor) -> Parse<Vec<String>> {
     Ok(
-        c.after("PARTITION", |c| c.parenthesized_list(c.mode.stored, name))?
+        c.after("PARTITION", |c| c.parenthesized_list(c.allows_legacy(), name))?
             .unwrap_or_default(),
     )
 }
 
 /// Parses the alias and the index hints of a table.
 fn table_options(c: &mut Cursor, table: &mut NamedTable) -> Parse<()> {
-    legacy::before_table_alias(c);
+    legacy::before_table_alias(c)?;
     table.alias = alias(c)?;
     legacy::after_table_alias(c)?;
     let kinds = [IndexHintKind::Use, IndexHintKind::Force, IndexHintKind::Ignore];
@@ -230,7 +230,7 @@ fn table_options(c: &mut Cursor, table: &mut NamedTable) -> Parse<()> {
                 _ => c.expect_word("BY").map(|()| IndexHintScope::GroupBy),
             }
         })?;
-        let indexes = c.parenthesized_list(kind == IndexHintKind::Use || c.mode.stored, name)?;
+        let indexes = c.parenthesized_list(kind == IndexHintKind::Use || c.allows_legacy(), name)?;
         table.index_hints.push(IndexHint { kind, scope, indexes });
     }
     legacy::after_table_alias(c)
