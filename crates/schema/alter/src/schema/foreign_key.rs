@@ -10,6 +10,7 @@ use ilmenite_types::TypeCode;
 
 use super::check_name;
 use super::column_diff::keeps_values;
+use crate::JobWarning;
 use crate::error::{DdlError, Result};
 use crate::statement::{AlterAction, ForeignKeySpec, IndexPart, IndexSpec};
 
@@ -381,14 +382,15 @@ fn have_same_key_encoding(a: &ColumnInfo, b: &ColumnInfo) -> bool {
         && (a.tp != TypeCode::NewDecimal || a.decimal_shape() == b.decimal_shape())
 }
 
-/// Rejects a CHECK constraint on a column that a referential action sets, as MySQL does. A pair that the table
-/// had `before` is accepted, because earlier releases allowed it.
-pub fn check_referential_actions(before: &TableInfo, after: &TableInfo) -> Result<()> {
+/// Returns a warning for each new CHECK constraint on a column that a referential action sets. MySQL refuses
+/// such a pair because its cascades skip the constraint, whereas ours enforce it.
+pub fn referential_action_warnings(before: &TableInfo, after: &TableInfo) -> Vec<JobWarning> {
     use ReferentialAction::{Cascade, SetDefault, SetNull};
     let sets_columns = |key: &&ForeignKey| {
         matches!(key.on_delete, SetNull | SetDefault)
             || matches!(key.on_update, Cascade | SetNull | SetDefault)
     };
+    let mut warnings = Vec::new();
     for key in after.foreign_keys.own.iter().filter(sets_columns) {
         let is_old_key = before.foreign_keys.by_id(key.id).is_some();
         for check in &after.checks.list {
@@ -397,9 +399,10 @@ pub fn check_referential_actions(before: &TableInfo, after: &TableInfo) -> Resul
             }
             let is_read = |name: &&Name| check.columns.iter().any(|read| read.lower == name.lower);
             if let Some(column) = key.columns.iter().find(is_read) {
-                return Err(Error::check_on_foreign_key_action(column, &check.name, &key.name).into());
+                let warning = Error::check_on_foreign_key_action(column, &check.name, &key.name);
+                warnings.push(JobWarning::from_error(&warning));
             }
         }
     }
-    Ok(())
+    warnings
 }

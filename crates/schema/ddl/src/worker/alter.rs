@@ -2,9 +2,9 @@
 
 use ilmenite_alter::schema::{
     SubJob, apply_new_layout, begin_alter, begin_rebuild, begin_retention, check_foreign_key_values,
-    check_referential_actions, drop_step, index_warnings, leaves_clustered_key, lossy_columns,
-    needs_validation_scan, overwrites_new_values, publish_alter, repeats_dropped_key, set_conversion_rules,
-    with_replaced_objects,
+    drop_step, index_warnings, leaves_clustered_key, lossy_columns, needs_validation_scan,
+    overwrites_new_values, publish_alter, referential_action_warnings, repeats_dropped_key,
+    set_conversion_rules, with_replaced_objects,
 };
 use ilmenite_alter::{AlterAction, JobOrigin, JobWarning, Result, TableName};
 use ilmenite_catalog::{IndexInfo, LockMode, SchemaInfo, SchemaState, TableInfo};
@@ -41,9 +41,10 @@ impl Step<'_> {
         self.job.subjobs = subjobs;
         self.job.leaves_key = leaves_clustered_key(&before, &preview);
         self.relink_foreign_keys(&schema, &before, &mut preview).await?;
-        // An undo restores what the table had, and a source such as MariaDB may allow what MySQL refuses.
-        if self.job.undoes().is_none() && !self.job.origin.is_replicated() {
-            check_referential_actions(&before, &preview)?;
+        if self.job.undoes().is_none() {
+            self.job
+                .warnings
+                .extend(referential_action_warnings(&before, &preview));
         }
         if !self.job.loose_foreign_keys {
             check_foreign_key_values(&before, &preview)?;

@@ -1,6 +1,6 @@
 //! The job steps for CREATE TABLE and TRUNCATE TABLE, including the linking of foreign keys.
 
-use ilmenite_alter::schema::{build_table, check_referential_actions, index_warnings, reset_row_keys};
+use ilmenite_alter::schema::{build_table, index_warnings, referential_action_warnings, reset_row_keys};
 use ilmenite_alter::{CreateTable, DdlError, Result, TableName};
 use ilmenite_catalog::{SchemaInfo, SchemaState, TableInfo};
 
@@ -15,10 +15,6 @@ impl Step<'_> {
             table: create.table.name.clone(),
         };
         let table = build_table(create)?;
-        // A source such as MariaDB may allow what MySQL refuses.
-        if !self.job.origin.is_replicated() {
-            check_referential_actions(&TableInfo::default(), &table)?;
-        }
         self.add_table(&name, table, create.if_not_exists).await
     }
 
@@ -40,6 +36,9 @@ impl Step<'_> {
         self.job
             .warnings
             .extend(index_warnings(&schema.name, &table, |_| true));
+        self.job
+            .warnings
+            .extend(referential_action_warnings(&TableInfo::default(), &table));
         self.names.assign_ids(self.txn, &mut table).await?;
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;

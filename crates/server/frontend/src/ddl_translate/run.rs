@@ -330,6 +330,7 @@ pub(crate) async fn wait_for_end(ctx: &mut SessionContext, id: JobId, locks: boo
         let level = match warning.code {
             _ if outcome.is_undo => WarningLevel::Warning,
             ilmenite_error::code::cannot_undo_job
+            | ilmenite_error::code::check_on_foreign_key_action
             | ilmenite_error::code::spatial_index_unused
             | ilmenite_error::code::unsupported_ddl => WarningLevel::Warning,
             _ => WarningLevel::Note,
