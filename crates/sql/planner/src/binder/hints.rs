@@ -1,6 +1,7 @@
 //! Optimizer hints for join methods, join order and index selection. They are written in a comment after
 //! SELECT, UPDATE or DELETE.
 
+use ilmenite_catalog::SchemaState;
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::sql::{IndexHint, IndexHintKind, IndexHintScope};
 use ilmenite_parser::{Hint, hints};
@@ -113,7 +114,12 @@ impl Binder<'_> {
             for name in &hint.indexes {
                 let lower = name.to_lowercase();
                 if !self.has_visible_index(table, &lower) {
-                    return Err(Error::key_does_not_exist(name, &table.info.name));
+                    let missing = Error::key_does_not_exist(name, &table.info.name);
+                    // The hint does not make an invisible index usable, so the result is still right.
+                    match table.info.index(&lower).map(|index| index.state) {
+                        Some(SchemaState::Public) => self.env.warn(missing),
+                        _ => return Err(missing),
+                    }
                 }
                 names.push(lower);
             }
