@@ -268,7 +268,14 @@ async fn variable(
         ))
         .await?;
     }
-    let normalized = def.normalize(&value)?;
+    let normalized = match def.normalize(&value) {
+        // Released versions accepted any text. Keeping the old value cannot shorten the retention.
+        Err(error) if def.kind == VariableKind::Duration && value != SetValue::Null => {
+            ctx.warnings.warn(&error);
+            return Ok(());
+        }
+        normalized => normalized?,
+    };
     if normalized.clamped {
         ctx.warnings
             .warn(&Error::truncated_wrong_value(def.name, value.text()));

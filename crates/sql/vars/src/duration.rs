@@ -1,4 +1,5 @@
-//! Parses durations in TiDB's notation, such as `10m0s` or `1.5h`.
+//! Parses durations in TiDB's notation, such as `10m0s` or `1.5h`. The unit `d`, and a number of seconds
+//! without a unit, are extensions.
 
 use std::time::Duration;
 
@@ -6,11 +7,15 @@ use std::time::Duration;
 pub fn parse_duration(text: &str) -> Option<Duration> {
     const MAX_SECONDS: f64 = 100.0 * 365.0 * 86_400.0;
     let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
-    let (mut rest, mut seconds) = (if text == "0" { "0s" } else { text }, 0.0);
+    if text.chars().all(is_numeric) {
+        return parse_duration(&format!("{text}s"));
+    }
+    let (mut rest, mut seconds) = (text, 0.0);
     loop {
         let (number, tail) = rest.split_at(rest.find(|c| !is_numeric(c))?);
         let (unit, tail) = tail.split_at(tail.find(is_numeric).unwrap_or(tail.len()));
         let unit_seconds = match unit {
+            "d" => 86_400.0,
             "h" => 3600.0,
             "m" => 60.0,
             "s" => 1.0,
@@ -27,25 +32,18 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
 
 #[cfg(test)]
 #[test]
-fn durations_need_units_and_add_up() {
+fn the_parts_of_a_duration_add_up() {
     for (text, ms) in [
         ("0", 0),
+        ("600", 600_000),
+        ("1d", 86_400_000),
         ("10m0s", 600_000),
         ("1.5h", 5_400_000),
         ("1s500ms", 1500),
     ] {
         assert_eq!(parse_duration(text), Some(Duration::from_millis(ms)), "{text}");
     }
-    for text in [
-        "",
-        "10",
-        "m",
-        "-1s",
-        "1d",
-        "1m5",
-        "1..2s",
-        "9999999999999999999999h",
-    ] {
+    for text in ["", "m", "-1s", "1w", "1m5", "1..2s", "9999999999999999999999h"] {
         assert_eq!(parse_duration(text), None, "{text}");
     }
 }
