@@ -394,13 +394,19 @@ impl AlterTableTranslator<'_> {
         Ok(())
     }
 
-    fn set_default(&self, column: &str, default: &sql::Expr) -> Result<Action> {
+    fn set_default(&mut self, column: &str, default: &sql::Expr) -> Result<Action> {
         let existing = existing_column(self.ctx, &self.target, column)
             .ok_or_else(|| Error::unknown_column(column, &self.target.table))?;
         if existing.is_generated() {
             return Err(Error::wrong_usage("DEFAULT", "generated column"));
         }
-        let found = default_of(column, default, &existing.field_type, &self.column_ctx)?;
+        let found = default_of(
+            column,
+            default,
+            &existing.field_type,
+            &self.column_ctx,
+            self.warnings,
+        )?;
         let (default, is_expr) = match found {
             ColumnDefault::Literal(text) => (Some(text), false),
             ColumnDefault::Expression(text) => (Some(text), true),

@@ -30,14 +30,14 @@ pub(super) fn declared_column(
     warnings: &mut Warnings,
 ) -> Result<ColumnInfo> {
     let is_empty = || def.default.as_ref().and_then(literal_value) == Some(Datum::text(""));
-    match column_info(def, ctx) {
+    match column_info(def, ctx, warnings) {
         Err(error) if error.code == code::blob_cant_have_default && !ctx.is_strict && is_empty() => {
             warnings.warn(&error);
             let without_default = ColumnDef {
                 default: None,
                 ..def.clone()
             };
-            column_info(&without_default, ctx)
+            column_info(&without_default, ctx, warnings)
         }
         other => other,
     }
@@ -45,7 +45,11 @@ pub(super) fn declared_column(
 
 /// Builds the catalog's representation of a column. Key flags are not set here, because they are derived from
 /// the table's indexes.
-pub(super) fn column_info(def: &ColumnDef, ctx: &ColumnContext) -> Result<ColumnInfo> {
+pub(super) fn column_info(
+    def: &ColumnDef,
+    ctx: &ColumnContext,
+    warnings: &mut Warnings,
+) -> Result<ColumnInfo> {
     let mut field_type = field_type(&def.name, &def.data_type, ctx.collations)?;
     let numeric = field_type.is_integer() || matches!(field_type.tp, TypeCode::Float | TypeCode::Double);
     if def.auto_increment && !numeric {
@@ -69,7 +73,7 @@ pub(super) fn column_info(def: &ColumnDef, ctx: &ColumnContext) -> Result<Column
         field_type.flags.set(FieldFlags::ON_UPDATE_NOW, true);
     }
     let default = match &def.default {
-        Some(expr) => default_of(&def.name, expr, &field_type, ctx)?,
+        Some(expr) => default_of(&def.name, expr, &field_type, ctx, warnings)?,
         None => ColumnDefault::None,
     };
     if def.auto_increment && !matches!(default, ColumnDefault::None) {
@@ -176,21 +180,32 @@ fn is_now(name: &str) -> bool {
         .any(|known| name.eq_ignore_ascii_case(known))
 }
 
-/// Applies the range and rounding of FLOAT(M,D) and DOUBLE(M,D), and the repertoire of a character set.
-fn as_stored(value: Datum, field_type: &FieldType, column: &str) -> Result<Datum> {
+/// Applies the range and rounding of FLOAT(M,D) and DOUBLE(M,D), and the repertoire of a character set. Released
+/// versions accepted characters outside the repertoire, so those become `?` with a warning.
+fn as_stored(value: Datum, field_type: &FieldType, column: &str, warnings: &mut Warnings) -> Result<Datum> {
+    let is_text = field_type.is_string() && !field_type.is_binary_string();
     let source = match value {
         Datum::Float(_) | Datum::Double(_) => field_type,
-        _ if field_type.is_string() && !field_type.is_binary_string() => &FieldType {
+        _ if is_text => &FieldType {
             collation: Collation::UTF8MB4_BIN,
             ..field_type.clone()
         },
         _ => return Ok(value),
     };
-    let strict = EvalContext::new(StatementFacts {
-        writes: true,
-        ..StatementFacts::default()
-    });
-    convert_for_column(value, source, field_type, column, &strict)
+    let convert = |is_strict| {
+        let eval = EvalContext::new(StatementFacts {
+            writes: is_strict,
+            ..StatementFacts::default()
+        });
+        convert_for_column(value.clone(), source, field_type, column, &eval)
+    };
+    match convert(true) {
+        Err(_) if is_text && matches!(&value, Datum::Bytes(text) if std::str::from_utf8(text).is_ok()) => {
+            warnings.warn(&Error::invalid_default(column));
+            convert(false)
+        }
+        converted => converted,
+    }
 }
 
 /// Validates a default value against the column's type. Fails with error 1067 if the value does not fit.
@@ -199,6 +214,7 @@ pub(super) fn default_of(
     expr: &sql::Expr,
     field_type: &FieldType,
     ctx: &ColumnContext,
+    warnings: &mut Warnings,
 ) -> Result<ColumnDefault> {
     let invalid = || Error::invalid_default(column);
     if let Some(fsp) = current_timestamp(expr) {
@@ -282,7 +298,7 @@ pub(super) fn default_of(
                 .and_then(|()| time.convert_zone(&ctx.zone, &jiff::tz::TimeZone::UTC))
                 .map_err(|_| invalid())?,
         ),
-        other => as_stored(other, field_type, column).map_err(|_| invalid())?,
+        other => as_stored(other, field_type, column, warnings).map_err(|_| invalid())?,
     };
     let text = datum.to_default(field_type).unwrap_or_default();
     Ok(ColumnDefault::Literal(text))

@@ -35,7 +35,10 @@ pub(super) fn add_generated_key(
         ));
     }
     let key = key_column();
-    columns.insert(0, column_info(&key, ctx)?);
+    columns.insert(
+        0,
+        column_info(&key, ctx, &mut ilmenite_session::Warnings::default())?,
+    );
     for (offset, column) in columns.iter_mut().enumerate() {
         column.offset = offset;
     }
