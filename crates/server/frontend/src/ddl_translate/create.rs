@@ -1,11 +1,13 @@
 //! Translates CREATE TABLE.
 
-use ilmenite_alter::{CreateTable as NewTable, DdlStatement, IndexPart, IndexSpec};
+use ilmenite_alter::schema::build_table;
+use ilmenite_alter::{CreateTable as NewTable, DdlError, DdlStatement, IndexPart, IndexSpec};
 use ilmenite_catalog::{Checks, ColumnInfo, TableInfo};
-use ilmenite_error::{Error, Result};
+use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::declared_type::collation_said;
 use ilmenite_parser::{CreateTable, TableOptions};
 use ilmenite_session::Warnings;
+use ilmenite_types::Collation;
 
 use super::column::{check_info, declared_column};
 use super::foreign_key::foreign_key;
@@ -105,14 +107,48 @@ pub(super) fn create_table(
     for (name, value) in &options.kept {
         table.set_option(name, value.as_deref());
     }
-    Ok(DdlStatement::CreateTable(Box::new(NewTable {
+    let new = Box::new(NewTable {
         schema: target.schema,
         table,
         indexes,
         foreign_keys,
         clustered,
         if_not_exists: create.if_not_exists,
-    })))
+    });
+    Ok(DdlStatement::CreateTable(with_legacy_bounds(new, warnings)))
+}
+
+/// Gives `latin1_bin` partitioning columns the order of version 0.1.0, if the bounds increase only in that order.
+/// The rows of a dump then return to the partitions that they came from.
+fn with_legacy_bounds(new: Box<NewTable>, warnings: &mut Warnings) -> Box<NewTable> {
+    let Some(partition) = &new.table.partition else {
+        return new;
+    };
+    let is_affected = |column: &ColumnInfo| {
+        column.field_type.collation == Collation::LATIN1_BIN
+            && partition
+                .columns
+                .iter()
+                .any(|name| name.lower == column.name.lower)
+    };
+    let is_unordered = |error: DdlError| Error::from(error).code == code::partition_ranges_not_increasing;
+    if !new.table.columns.iter().any(is_affected) || !build_table(&new).is_err_and(is_unordered) {
+        return new;
+    }
+    let mut legacy = new.clone();
+    for column in legacy
+        .table
+        .columns
+        .iter_mut()
+        .filter(|column| is_affected(column))
+    {
+        column.field_type.collation = Collation::LEGACY_LATIN1_BIN;
+    }
+    if build_table(&legacy).is_err() {
+        return new;
+    }
+    warnings.warn(&Error::partition_ranges_not_increasing());
+    legacy
 }
 
 /// Merges the defined and selected columns of CREATE TABLE … SELECT. Columns that are only defined come
