@@ -28,6 +28,11 @@ impl ColumnConverter<'_> {
         let Datum::Bytes(text) = value else {
             return Err(Error::invalid_geometry_for_column());
         };
+        // The dumps of earlier releases can contain empty values, and they load without strict mode.
+        if text.is_empty() && self.ty.is_not_null() && !self.ctx.sql_mode.is_strict() {
+            self.ctx.warn(Error::invalid_geometry_for_column());
+            return Ok(Datum::Bytes(text));
+        }
         let stored = value::in_own_bytes(text, from);
         let (srid, _) = ilmenite_spatial::inspect(&stored)
             .filter(|(_, actual)| kind.accepts(*actual))
@@ -48,6 +53,11 @@ impl ColumnConverter<'_> {
         let Datum::Bytes(text) = value else {
             return Err(Error::invalid_vector_for_column("numeric", 8));
         };
+        // The dumps of earlier releases can contain empty values.
+        if text.is_empty() {
+            self.ctx.warn(Error::invalid_vector_for_column("string", 0));
+            return Ok(Datum::Bytes(text));
+        }
         let trimmed = text.trim_ascii();
         let is_text = !from.collation.is_binary()
             && (!from.is_vector() || trimmed.starts_with(b"[") && trimmed.ends_with(b"]"))

@@ -468,7 +468,10 @@ impl TextRows<'_> {
         match field {
             Datum::Null if self.defers_nulls => Ok(Datum::Null),
             Datum::Null if is_invalid_null(table, column, &field) => null_field_value(table, column, eval),
-            Datum::Bytes(field) if field.is_empty() && info.field_type.is_vector() => {
+            // In a nullable column, the file's author probably meant NULL and not the empty value.
+            Datum::Bytes(field)
+                if field.is_empty() && info.field_type.is_vector() && !info.field_type.is_not_null() =>
+            {
                 Err(Error::invalid_vector_for_column("string", 0))
             }
             // The subtype tells the conversion that the field may hold a vector's bytes as well as its text.
