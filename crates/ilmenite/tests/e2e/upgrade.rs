@@ -2,6 +2,7 @@
 //! tested in the `system` target, and `input/README.md` describes them all.
 
 mod history;
+mod rounding;
 
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, OptsBuilder};

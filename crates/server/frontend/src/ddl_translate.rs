@@ -23,6 +23,7 @@ mod privileges;
 mod programs;
 mod progress;
 mod replicated;
+mod rounding;
 mod row_order;
 mod run;
 mod sequence;
@@ -175,7 +176,7 @@ pub(crate) fn translate(
     warnings: &mut Warnings,
 ) -> Result<DdlStatement> {
     collation_note::note_binary_defaults(ddl, ctx.utf8mb4_collation, warnings);
-    Ok(match ddl {
+    let mut statement = match ddl {
         Ddl::CreateDatabase {
             name,
             if_not_exists,
@@ -253,7 +254,9 @@ pub(crate) fn translate(
                 actions: vec![drop_index(name, *if_exists)],
             }
         }
-    })
+    };
+    rounding::align_defined_columns(ctx.view, &mut statement);
+    Ok(statement)
 }
 
 fn alter_database(

@@ -23,6 +23,7 @@ use super::instant::{asks_for_instant, check_instant};
 use super::privileges::check_ddl_privileges;
 use super::programs::{run_program_ddl, translate_program};
 use super::progress::{beside, follow, report};
+use super::rounding::preceding_conversion;
 use super::row_order::preceding_sort;
 use super::session_settings::SessionSettings;
 use super::view::create_view;
@@ -72,11 +73,12 @@ pub(crate) async fn run(
     ctx.table_locks.check_ddl(&statement)?;
     let mut request = request(ctx, statement)?;
     request.settings.session_settings = session_settings;
+    let conversion = preceding_conversion(&ctx.schema(), &request, &ctx.vars.time_zone);
     if asks_for_instant(ddl) {
         check_instant(&mut ctx.engine.ddl.simulate().await?, &request, &mut ctx.warnings).await?;
     }
-    if let Some(sort) = preceding_sort(&request) {
-        Box::pin(run_request(ctx, sort)).await?;
+    for preceding in conversion.into_iter().chain(preceding_sort(&request)) {
+        Box::pin(run_request(ctx, preceding)).await?;
     }
     if can_run_async(&request.statement)
         // A session that holds table locks never runs a job asynchronously. The job relies on those locks to
