@@ -1,6 +1,7 @@
 //! Tests that the oldest data directory still opens, and that its unfinished job finishes. The later fixtures are
 //! tested in the `system` target, and `input/README.md` describes them all.
 
+mod dumps;
 mod history;
 mod rounding;
 
