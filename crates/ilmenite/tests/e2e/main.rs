@@ -27,6 +27,7 @@ mod manual;
 mod memory;
 mod monitoring;
 mod object_stores;
+mod parameters;
 mod partitioning;
 mod procedures;
 mod process;

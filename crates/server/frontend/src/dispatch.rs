@@ -362,6 +362,18 @@ impl Session {
             Statement::Deallocate { name } => self.deallocate(name),
             Statement::Call(call) => self.run_call(call, params, &[], sink).await,
             Statement::Signal(_) | Statement::GetDiagnostics(_) => self.run_condition_statement(parsed).await,
+            Statement::Show(_)
+            | Statement::Admin(_)
+            | Statement::Replica(_)
+            | Statement::BinaryLog(_)
+            | Statement::Ddl(_)
+                if parsed.params > 0 =>
+            {
+                self.ctx.bound_params = params.to_vec();
+                let result = Box::pin(Session::run_in_context(&mut self.ctx, parsed, params, sink)).await;
+                self.ctx.bound_params.clear();
+                result
+            }
             _ => Session::run_in_context(&mut self.ctx, parsed, params, sink).await,
         }
     }

@@ -5,7 +5,7 @@
 //! `from` its tables, and `dml` a write. An open query block is identified by its *level* on the binder's stack.
 
 mod aggregate_scope;
-mod block_scope;
+pub(crate) mod block_scope;
 mod cte;
 mod defaults;
 mod derived_table;

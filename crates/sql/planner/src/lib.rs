@@ -33,6 +33,7 @@ mod rewrite;
 mod safety_limits;
 mod statement;
 
+pub use binder::block_scope::type_of_value;
 pub use binder::view::{is_updatable, view_options};
 pub use context::{PlanContext, PlanEnv, PlanMode};
 pub use logical::source::same_name;

@@ -43,6 +43,8 @@ pub struct SessionContext {
     /// The positions and collations of the current statement's parameters that are known to be binary or in a
     /// character set that needs conversion, in ascending order of position.
     pub param_collations: Vec<(usize, Collation)>,
+    /// The parameters of the current statement, if it is a SHOW statement or a schema change.
+    pub bound_params: Vec<ilmenite_types::Datum>,
     /// The value of ROW_COUNT(), which is -1 after a statement that returned rows.
     pub row_count: i64,
     /// The value of FOUND_ROWS().
@@ -125,6 +127,7 @@ impl SessionContext {
             warnings: Warnings::default(),
             last_insert_id: 0,
             param_collations: Vec::new(),
+            bound_params: Vec::new(),
             row_count: 0,
             found_rows: 0,
             user_vars: HashMap::new(),

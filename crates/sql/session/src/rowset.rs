@@ -61,10 +61,18 @@ pub fn maybe_datetime(ts: Option<Timestamp>, zone: &TimeZone) -> Result<Datum> {
     ts.map_or(Ok(Datum::Null), |ts| datetime(ts, zone))
 }
 
-/// The names in the WHERE clause of SHOW: a stored program's variables, and the result's columns.
-struct RowScope<'a>(&'a [ResultColumn], &'a crate::program_state::Frame);
+/// The names in the WHERE clause of SHOW: a stored program's variables, the result's columns, and the parameters.
+struct RowScope<'a>(&'a [ResultColumn], &'a crate::program_state::Frame, &'a [Datum]);
 
 impl Scope for RowScope<'_> {
+    fn parameter(&mut self, index: usize) -> Result<Expr> {
+        let value = self.2.get(index).ok_or_else(|| Error::syntax("'?'"))?;
+        Ok(Expr::constant(
+            value.clone(),
+            ilmenite_planner::type_of_value(value),
+        ))
+    }
+
     fn column(&mut self, name: &ColumnName<'_>) -> Result<Expr> {
         if let Some((at, slot)) = self.1.find(name.table, name.column) {
             return Ok(Expr::constant(self.1.values[at].clone(), slot.field_type.clone()));
@@ -94,7 +102,7 @@ impl RowSet {
             div_precision_increment: ctx.vars.div_precision_increment,
             ..BuildOptions::default()
         };
-        let mut scope = RowScope(&self.columns, &ctx.program_state.frame);
+        let mut scope = RowScope(&self.columns, &ctx.program_state.frame, &ctx.bound_params);
         let condition = ExprBuilder::new(&mut scope, &options).build(condition)?;
         let eval = EvalContext::new(StatementFacts {
             now_micros: ctx.now().as_microsecond(),

@@ -29,7 +29,7 @@ pub(super) async fn create_view(ctx: &mut SessionContext, create: &CreateView) -
     };
     let name = format!("{database}.{}", create.view.name);
     let query = create.query.query();
-    let (planned, tables) = describe_for_view(ctx, &create.query.statement).await?;
+    let (planned, tables) = describe_for_view(ctx, &create.query.statement, &[]).await?;
     if let Some(table) = tables.temporary(ctx) {
         return Err(Error::view_select_temporary(table));
     }

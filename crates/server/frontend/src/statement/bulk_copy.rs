@@ -85,7 +85,7 @@ pub(crate) async fn change_or_copy(
         check_ddl_privileges(ctx, ddl)?;
         let warnings = ctx.warnings.clone();
         if let Some(new) = as_insert(ctx, ddl).boxed().await?
-            && may_copy(ctx, &new.insert, &[])
+            && may_copy(ctx, &new.insert, &ctx.bound_params)
             && let Some(outcome) = try_copy(ctx, &new.insert, Some(&new), sink).boxed().await?
         {
             return Ok(outcome);

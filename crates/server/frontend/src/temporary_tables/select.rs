@@ -47,7 +47,8 @@ pub(crate) async fn to_fill(
     if view.schema(&database).is_none() {
         return Err(Error::unknown_database(database));
     }
-    let (planned, tables) = describe_for_view(ctx, &select.statement).await?;
+    let params = ctx.bound_params.clone();
+    let (planned, tables) = describe_for_view(ctx, &select.statement, &params).await?;
     let selected = column_definitions(&planned, &tables)?;
     let columns: Vec<String> = selected.iter().map(|c| c.name.original.clone()).collect();
     Ok(Some(CreateSelectPlan {
@@ -198,7 +199,8 @@ pub(super) async fn fill(
     on_duplicate: Option<OnDuplicate>,
 ) -> Result<StatementOutcome> {
     let insert = insert_of((database, BEING_FILLED), columns, query, on_duplicate);
-    run_query_or_dml(ctx, &insert, &[], &mut DiscardSink).await
+    let params = ctx.bound_params.clone();
+    run_query_or_dml(ctx, &insert, &params, &mut DiscardSink).await
 }
 
 fn insert_of(

@@ -46,7 +46,7 @@ impl Binder<'_> {
     }
 
     pub(super) fn parameter(&self, index: usize) -> Result<Expr> {
-        if self.env.mode.describing {
+        if self.env.mode.describing && self.env.eval.params().is_empty() {
             return Ok(Expr::param(index, FieldType::new(TypeCode::Null)));
         }
         let value = self
@@ -79,7 +79,7 @@ fn type_of_variable(variable: &UserVariable) -> FieldType {
 }
 
 /// Infers a type for an untyped value, such as a parameter or a user variable.
-fn type_of_value(value: &Datum) -> FieldType {
+pub fn type_of_value(value: &Datum) -> FieldType {
     let mut ty = FieldType::new(match value {
         Datum::Null => TypeCode::Null,
         Datum::Int(_) | Datum::UInt(_) | Datum::Enum(_) | Datum::Set(_) => TypeCode::LongLong,

@@ -149,7 +149,7 @@ pub fn describe<'a>(
     statement: &'a Statement,
 ) -> BoxFuture<'a, Result<(Arc<[ResultColumn]>, ParameterTypes)>> {
     Box::pin(async move {
-        let result = describe_inner(ctx, statement).await;
+        let result = describe_inner(ctx, statement, &[]).await;
         ctx.txn.statement_done();
         let (planned, _) = result?;
         let columns = match planned.kind {
@@ -160,13 +160,14 @@ pub fn describe<'a>(
     })
 }
 
-/// Plans the query of a new view, and returns the plan and the tables that it reads.
+/// Plans the query of a new view or table, and returns the plan and the tables that it reads.
 pub fn describe_for_view<'a>(
     ctx: &'a mut SessionContext,
     statement: &'a Statement,
+    params: &'a [Datum],
 ) -> BoxFuture<'a, Result<(PlannedStatement, StatementTables)>> {
     Box::pin(async move {
-        let result = describe_inner(ctx, statement).await;
+        let result = describe_inner(ctx, statement, params).await;
         ctx.txn.statement_done();
         result
     })
@@ -175,13 +176,14 @@ pub fn describe_for_view<'a>(
 async fn describe_inner(
     ctx: &mut SessionContext,
     statement: &Statement,
+    params: &[Datum],
 ) -> Result<(PlannedStatement, StatementTables)> {
     let tables = StatementTables::to_describe(ctx, statement).await?;
     let mode = PlanMode {
         describing: true,
         ..PlanMode::default()
     };
-    let eval = eval_context(ctx, is_dml(statement), &[]);
+    let eval = eval_context(ctx, is_dml(statement), params);
     let planned = plan(ctx, statement, &tables, &eval, Timestamp::MAX, mode).await?;
     Ok((planned, tables))
 }
