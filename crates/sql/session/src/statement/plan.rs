@@ -86,6 +86,9 @@ async fn plan_with(
         let mut env = PlanEnv::new(&view, build_options(ctx), eval.clone(), read_ts, mode);
         env.probed = probed;
         let mut planned = ilmenite_planner::plan(env, statement);
+        if let Ok(planned) = &planned {
+            tables.check_targets_locked(ctx, planned)?;
+        }
         if let Ok(planned) = &mut planned
             && !ctx.program_state.frame.into_targets.is_empty()
         {

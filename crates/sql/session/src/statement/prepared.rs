@@ -383,8 +383,13 @@ fn same_tables(ctx: &SessionContext, tables: &StatementTables) -> Result<bool> {
         let Some(found) = view.table(&named.database, &named.name) else {
             return Ok(false);
         };
-        if !named.access.tied {
-            ctx.check_own_locks(&view, &named.database, found, named.access.writes)?;
+        // Resolving the tables again reports the error, unless the statement needs only a READ lock.
+        if !named.access.tied
+            && ctx
+                .check_own_locks(&view, &named.database, found, named.access.writes)
+                .is_err()
+        {
+            return Ok(false);
         }
         match ctx.txn.pin(&view, found.id, named.access.writes)? {
             PinOutcome::As(pinned) if Arc::ptr_eq(&pinned, &named.found.info) => {}

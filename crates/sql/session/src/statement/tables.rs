@@ -7,11 +7,12 @@ use std::sync::Arc;
 
 use ilmenite_auth::UserPrivileges;
 use ilmenite_catalog::{PinOutcome, TableRef};
-use ilmenite_error::{Error, Result};
+use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::UserVariable;
 use ilmenite_parser::sql::{self, Statement, Walk, walk_relations};
 use ilmenite_plan::{
-    Privilege, PrivilegeChecker, PrivilegeExtent, ResolvedTable, VirtualTable, virtual_schema,
+    PlannedStatement, PlannedStatementKind, Privilege, PrivilegeChecker, PrivilegeExtent, ResolvedTable,
+    VirtualTable, virtual_schema,
 };
 use ilmenite_planner::{PlanContext, same_name};
 use ilmenite_store::TxnMode;
@@ -32,6 +33,8 @@ pub struct StatementTables {
     tables: Vec<NamedTable>,
     /// The expiry of each row estimate that a cached plan depends on.
     pub(super) estimates: Vec<EstimateExpiry>,
+    /// Whether a multi-table write has tables that it may only read, because of LOCK TABLES … READ.
+    has_read_locked: bool,
 }
 
 #[derive(Debug)]
@@ -109,7 +112,44 @@ impl StatementTables {
             _ => usize::MAX,
         };
         add_names(statement, current, &mut names);
-        StatementTables::named(ctx, names, written, KeyChanges::for_statement(statement)).await
+        let changes = KeyChanges::for_statement(statement);
+        if written != usize::MAX || !ctx.table_locks.hold() || matches!(statement, Statement::Query(_)) {
+            return StatementTables::named(ctx, names, written, changes).await;
+        }
+        // Only the plan tells which tables are the targets. See `check_targets_locked`.
+        let is_read_locked = |(database, table): &(String, String)| {
+            let refusal = ctx.table_locks.check(database, table, true);
+            refusal.is_err_and(|error| error.code == code::table_not_locked_for_write)
+        };
+        names.sort_by_key(is_read_locked);
+        let written = names.partition_point(|name| !is_read_locked(name));
+        let has_read_locked = written < names.len();
+        let tables = StatementTables::named(ctx, names, written, changes).await?;
+        Ok(StatementTables {
+            has_read_locked,
+            ..tables
+        })
+    }
+
+    /// Fails with error 1099 if the plan writes to a table that LOCK TABLES has locked for reading.
+    pub(super) fn check_targets_locked(
+        &self,
+        ctx: &SessionContext,
+        planned: &PlannedStatement,
+    ) -> Result<()> {
+        let targets = match &planned.kind {
+            PlannedStatementKind::Update(plan) if self.has_read_locked => &plan.targets,
+            PlannedStatementKind::Delete(plan) if self.has_read_locked => &plan.targets,
+            _ => return Ok(()),
+        };
+        for target in targets.iter().map(|target| &target.table.info) {
+            let is_target = |named: &NamedTable| named.found.info.id == target.id && !named.access.tied;
+            let is_writable = self.used().any(|named| is_target(named) && named.access.writes);
+            if !is_writable && !ctx.temp_tables.has(target.id) {
+                return Err(Error::table_not_locked_for_write(&target.name));
+            }
+        }
+        Ok(())
     }
 
     /// Resolves and pins the statement's tables for reading only, in order to plan the statement without
