@@ -145,7 +145,9 @@ impl Binder<'_> {
             (self.block_count, self.volatile_calls, self.effects);
         let expansion = match merged_select(query, algorithm, is_write) {
             Some(select)
-                if self.fits(level, select) && (is_write || known.merged_blocks <= MAX_MERGED_BLOCKS) =>
+                if self.fits(level, select)
+                    && (is_write || known.merged_blocks <= MAX_MERGED_BLOCKS)
+                    && !self.selects_correlated_subquery(select) =>
             {
                 let merged = self.merge(level, select, &query.order_by, checked)?;
                 known.merged_blocks = self.block_count - blocks_before;
@@ -213,6 +215,16 @@ impl Binder<'_> {
             )
         };
         !self.blocks[level].outer_joins || select.items.iter().all(is_name)
+    }
+
+    /// Returns whether a subquery in the select list cannot be bound without the view's own tables.
+    fn selects_correlated_subquery(&self, select: &Select) -> bool {
+        let mut visitor = MergeBlockerVisitor::new(|query| {
+            let mut alone = Binder::new(self.env, None);
+            (alone.views, alone.depth) = (self.views.clone(), self.depth);
+            alone.query_in_from(query, None).is_ok()
+        });
+        select.items.iter().any(|item| item.walk(&mut visitor).is_break())
     }
 
     /// Merges a view: binds its FROM, WHERE and select list into block `level`, in a separate name scope.
@@ -398,7 +410,8 @@ enum ViewExpansion {
 }
 
 /// Returns the view's SELECT if the view is mergeable, which means that each view row corresponds to one row
-/// of its FROM clause. `changing` is set for DML, where an ORDER BY in the view does not prevent merging.
+/// of its FROM clause. `changing` is set for DML, where neither an ORDER BY nor a selected subquery
+/// prevents merging.
 pub(super) fn merged_select(query: &Query, algorithm: ViewAlgorithm, changing: bool) -> Option<&Select> {
     let plain = algorithm != ViewAlgorithm::TempTable
         && query.with.is_none()
@@ -417,7 +430,7 @@ pub(super) fn merged_select(query: &Query, algorithm: ViewAlgorithm, changing: b
         && select.having.is_none()
         && !select.distinct
         && !select.from.is_empty();
-    let mut found = MergeBlockerVisitor;
+    let mut found = MergeBlockerVisitor::new(|_| changing);
     let rows = select
         .items
         .iter()
@@ -431,16 +444,37 @@ pub fn is_updatable(query: &Query, algorithm: ViewAlgorithm) -> Option<&[TableRe
     merged_select(query, algorithm, true).map(|select| &select.from[..])
 }
 
-/// A visitor that stops at constructs that prevent view merging: aggregates, window functions and subqueries.
-struct MergeBlockerVisitor;
+/// A visitor that stops at constructs that prevent view merging: aggregates, window functions, and the subqueries
+/// that `allows` rejects.
+struct MergeBlockerVisitor<F> {
+    allows: F,
+    /// The number of subqueries around the current node.
+    depth: usize,
+}
 
-impl AstVisitor for MergeBlockerVisitor {
-    fn pre_visit_query(&mut self, _: &Query) -> ControlFlow<()> {
-        ControlFlow::Break(())
+impl<F: FnMut(&Query) -> bool> MergeBlockerVisitor<F> {
+    fn new(allows: F) -> Self {
+        MergeBlockerVisitor { allows, depth: 0 }
+    }
+}
+
+impl<F: FnMut(&Query) -> bool> AstVisitor for MergeBlockerVisitor<F> {
+    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
+        self.depth += 1;
+        match self.depth > 1 || (self.allows)(query) {
+            true => ControlFlow::Continue(()),
+            false => ControlFlow::Break(()),
+        }
+    }
+
+    fn post_visit_query(&mut self, _: &Query) -> ControlFlow<()> {
+        self.depth -= 1;
+        ControlFlow::Continue(())
     }
 
     fn pre_visit_expr(&mut self, expr: &Ast) -> ControlFlow<()> {
         match expr {
+            _ if self.depth > 0 => ControlFlow::Continue(()),
             Ast::Function(call)
                 if call.over.is_some()
                     || (call.database.is_none()
