@@ -121,6 +121,7 @@ fn innodb_trx(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
     let time_before = |age: Duration| timestamp(ctx, now_ms.saturating_sub(age.as_millis() as u64));
     let zero = || Datum::UInt(0);
     let listing = ctx.engine.row_locks.list();
+    let modified = ctx.engine.row_locks.modified_rows();
     let mut locks: HashMap<u64, Vec<&RowLock>> = HashMap::new();
     for lock in &listing.locks {
         locks.entry(lock.connection_id).or_default().push(lock);
@@ -147,7 +148,7 @@ fn innodb_trx(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
             Datum::UInt(locks.len() as u64),
             zero(),
             Datum::UInt(locks.len() as u64),
-            zero(),
+            Datum::UInt(modified.get(&open.connection_id).copied().unwrap_or(0)),
             zero(),
             Datum::text("REPEATABLE READ"),
             Datum::Int(1),

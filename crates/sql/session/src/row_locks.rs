@@ -48,6 +48,8 @@ pub struct RowLocks {
     /// The record of each connection, by its registration number.
     records: Mutex<AHashMap<u64, SharedRecord>>,
     registrations: AtomicU64,
+    /// The id of each connection and its `ConnectionLocks::modified_rows`, by its registration number.
+    modified_rows: Mutex<AHashMap<u64, (u64, Arc<AtomicU64>)>>,
     latest_deadlock: Mutex<Option<Arc<DeadlockReport>>>,
     waits: AtomicU64,
     finished_waits: AtomicU64,
@@ -71,6 +73,7 @@ impl RowLocks {
             globals,
             records: Mutex::default(),
             registrations: AtomicU64::new(0),
+            modified_rows: Mutex::default(),
             latest_deadlock: Mutex::default(),
             waits: AtomicU64::new(0),
             finished_waits: AtomicU64::new(0),
@@ -92,6 +95,13 @@ impl RowLocks {
     /// Lists the locks and waits. The transactions are read one after another, not at a single instant.
     pub fn list(&self) -> RowLockListing {
         RowLockListing::of(self.copy_records(|record| record.is_open))
+    }
+
+    /// Returns the number of rows that each connection's open transaction has modified, if there are any.
+    pub fn modified_rows(&self) -> std::collections::BTreeMap<u64, u64> {
+        let counters = self.modified_rows.lock();
+        let counts = counters.values().map(|(id, rows)| (*id, rows.load(Relaxed)));
+        counts.filter(|(_, rows)| *rows > 0).collect()
     }
 
     fn all_records(&self) -> Vec<SharedRecord> {

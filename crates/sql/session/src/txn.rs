@@ -12,6 +12,7 @@ mod pushdown;
 pub(crate) mod statement;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use ilmenite_base::memory::MemoryTracker;
 use ilmenite_catalog::{
@@ -73,9 +74,13 @@ struct OpenTxn {
     mode: TxnMode,
     isolation: Isolation,
     read_only: bool,
-    /// The savepoints with their lowercase names, oldest first. `None` precedes the store transaction.
-    savepoints: Vec<(String, Option<Savepoint>)>,
+    /// The savepoints, oldest first.
+    savepoints: Vec<NamedSavepoint>,
 }
+
+/// A savepoint's lowercase name, its position, and the number of rows that were modified before it. The
+/// position `None` precedes the store transaction.
+type NamedSavepoint = (String, Option<Savepoint>, u64);
 
 impl SessionTxn {
     pub(crate) fn new(
@@ -221,7 +226,15 @@ impl SessionTxn {
         }
     }
 
+    /// Adds a finished statement's rows to `trx_rows_modified`.
+    pub fn count_modified_rows(&self, rows: u64) {
+        if self.open.is_some() {
+            self.row_locks.modified_rows.fetch_add(rows, Relaxed);
+        }
+    }
+
     fn release_pins(&self) {
+        self.row_locks.modified_rows.store(0, Relaxed);
         self.pins.lock().clear();
     }
 
@@ -393,8 +406,9 @@ impl SessionTxn {
         };
         let name = name.to_lowercase();
         let savepoint = open.txn.lock().as_mut().map(Transaction::savepoint);
-        open.savepoints.retain(|(known, _)| *known != name);
-        open.savepoints.push((name, savepoint));
+        open.savepoints.retain(|(known, ..)| *known != name);
+        open.savepoints
+            .push((name, savepoint, self.row_locks.modified_rows.load(Relaxed)));
         Ok(())
     }
 
@@ -407,9 +421,10 @@ impl SessionTxn {
         let at = open
             .savepoints
             .iter()
-            .position(|(known, _)| *known == lower)
+            .position(|(known, ..)| *known == lower)
             .ok_or_else(missing)?;
         open.savepoints.truncate(at + 1);
+        self.row_locks.modified_rows.store(open.savepoints[at].2, Relaxed);
         let Some(mut txn) = open.txn.lock().take() else {
             return Ok(());
         };
@@ -431,7 +446,7 @@ impl SessionTxn {
         let at = open
             .savepoints
             .iter()
-            .position(|(known, _)| *known == lower)
+            .position(|(known, ..)| *known == lower)
             .ok_or_else(missing)?;
         open.savepoints.truncate(at);
         Ok(())

@@ -112,6 +112,8 @@ async fn run(
     };
     apply_side_effects(ctx, &eval, &variables);
     let LoadDataSummary { inserted, skipped } = result?;
+    ctx.txn
+        .count_modified_rows(inserted.affected.min(inserted.records));
     if let Some(first) = inserted.first_generated {
         ctx.last_insert_id = first;
     }

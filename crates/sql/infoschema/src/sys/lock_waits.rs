@@ -104,13 +104,14 @@ fn row_lock_waits(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
     for lock in &listing.locks {
         *lock_counts.entry(lock.connection_id).or_default() += 1;
     }
+    let modified = ctx.engine.row_locks.modified_rows();
     let transaction_columns = |open: &OpenTransaction| {
         let [started, age] = start_and_age(ctx, open.age);
         [
             started,
             age,
             Datum::UInt(lock_counts[&open.connection_id]),
-            NOT_MEASURED,
+            Datum::UInt(modified.get(&open.connection_id).copied().unwrap_or(0)),
         ]
     };
     let lock_columns = |open: &OpenTransaction, lock| {

@@ -40,6 +40,8 @@ pub(crate) struct ConnectionLocks {
     record: SharedRecord,
     /// The time that the current statement has waited for row and table locks.
     waited_nanos: AtomicU64,
+    /// The number of rows that the finished statements of the open transaction have modified.
+    pub modified_rows: Arc<AtomicU64>,
 }
 
 impl ConnectionLocks {
@@ -47,7 +49,12 @@ impl ConnectionLocks {
         let record = Arc::new(Mutex::new(LockRecord::new(connection_id)));
         let registration = node.registrations.fetch_add(1, Relaxed);
         node.records.lock().insert(registration, record.clone());
+        let modified_rows = Arc::new(AtomicU64::new(0));
+        node.modified_rows
+            .lock()
+            .insert(registration, (connection_id, modified_rows.clone()));
         Arc::new(ConnectionLocks {
+            modified_rows,
             node,
             registration,
             record,
@@ -89,6 +96,7 @@ impl ConnectionLocks {
 impl Drop for ConnectionLocks {
     fn drop(&mut self) {
         self.node.records.lock().remove(&self.registration);
+        self.node.modified_rows.lock().remove(&self.registration);
     }
 }
 

@@ -262,6 +262,12 @@ pub(super) async fn finish(
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
     let set = apply_side_effects(ctx, eval, variables);
+    ctx.txn.count_modified_rows(match &done {
+        // A row that replaces or updates another one counts twice as affected.
+        AttemptResult::Insert(inserted) => inserted.affected.min(inserted.records),
+        AttemptResult::Update { changed: rows, .. } | AttemptResult::Delete(rows) => *rows,
+        AttemptResult::Locked { .. } => 0,
+    });
     if let AttemptResult::Insert(inserted) = &done
         && let Some(first) = inserted.first_generated
     {

@@ -26,7 +26,7 @@ pub(super) struct OuterStatement {
     /// The tables that the statement reads or writes, which its programs must not write.
     tables: Arc<[TableId]>,
     /// The savepoints of the statement's caller, which the program does not see.
-    savepoints: Vec<(String, Option<Savepoint>)>,
+    savepoints: Vec<super::NamedSavepoint>,
     suspended: Option<SuspendedStatement>,
 }
 
