@@ -508,10 +508,11 @@ impl NodeServices {
         &self.shuffle_secret
     }
 
-    /// Sets the `port` and `bind_address` variables to the address that the server actually bound.
+    /// Sets the `port`, `report_port` and `bind_address` variables to the address that the server actually bound.
     pub fn listens_at(&self, address: SocketAddr) {
-        self.globals
-            .set_local_by_name("port", &address.port().to_string());
+        for name in ["port", "report_port"] {
+            self.globals.set_local_by_name(name, &address.port().to_string());
+        }
         self.globals
             .set_local_by_name("bind_address", &address.ip().to_string());
     }

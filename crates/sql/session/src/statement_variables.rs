@@ -75,7 +75,11 @@ pub(crate) fn variable_datum(kind: VariableKind, text: &str) -> Datum {
             text.parse().map_or_else(|_| bytes(), Datum::UInt)
         }
         VariableKind::Double { .. } => text.parse().map_or_else(|_| bytes(), Datum::Double),
-        VariableKind::Charset { nullable: true } | VariableKind::StopwordTable if text.is_empty() => {
+        VariableKind::Charset { nullable: true }
+        | VariableKind::StopwordTable
+        | VariableKind::OptionalText
+            if text.is_empty() =>
+        {
             Datum::Null
         }
         _ => bytes(),

@@ -56,6 +56,8 @@ pub enum VariableKind {
     ServiceScope,
     /// The name of a stopword table as `database/table`, or NULL.
     StopwordTable,
+    /// A string that is NULL if it is empty.
+    OptionalText,
     /// A comma-separated list of role names.
     Roles,
     /// A daily time window such as `01:00-05:00`. An empty value means the whole day.
@@ -289,6 +291,7 @@ impl VarDef {
             VariableKind::Text
             | VariableKind::StorageUri
             | VariableKind::WebhookUrl
+            | VariableKind::OptionalText
             | VariableKind::StopwordTable => exact(value.text()),
             VariableKind::ServiceScope => {
                 let text = value.text().to_lowercase();
