@@ -85,9 +85,13 @@ impl Binder<'_> {
         else {
             return self.warn_of(&hint);
         };
-        let indexes: Vec<String> = names.map(str::to_lowercase).collect();
+        let mut indexes: Vec<String> = names.map(str::to_lowercase).collect();
         if !indexes.iter().all(|index| self.has_visible_index(table, index)) {
             return self.warn_of(&hint);
+        }
+        if name == "NO_INDEX" && indexes.is_empty() {
+            indexes.extend(table.info.indexes.iter().map(|index| index.name.lower.clone()));
+            indexes.push("primary".into());
         }
         if name == "NO_INDEX_MERGE" {
             // Index merge can be disabled only for a whole table, not for individual indexes.

@@ -313,7 +313,7 @@ impl<'a> AccessPathSelector<'a> {
             None => true,
         };
         if row_allowed {
-            keys.push(AccessKey::of_rows(info));
+            keys.push(self.key_of_rows());
         }
         let usable = |index: &&IndexInfo| {
             self.may_use(index) && (index.has_column_keys() || self.serves_spatial_search(index))
@@ -323,9 +323,18 @@ impl<'a> AccessPathSelector<'a> {
         }));
         // If the hinted indexes are not readable yet, or no longer readable, fall back to a table scan.
         if keys.is_empty() {
-            keys.push(AccessKey::of_rows(info));
+            keys.push(self.key_of_rows());
         }
         keys
+    }
+
+    /// Returns the clustered key. If a hint ignores it, it has no columns, and so gives no range or order.
+    fn key_of_rows(&self) -> AccessKey<'a> {
+        let mut key = AccessKey::of_rows(&self.table.info);
+        if self.source.hints.ignore.iter().any(|name| name == "primary") {
+            (key.columns, key.unique) = (Vec::new(), false);
+        }
+        key
     }
 
     fn may_use(&self, index: &IndexInfo) -> bool {
