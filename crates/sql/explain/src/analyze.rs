@@ -24,7 +24,10 @@ pub async fn analyze(
     ctx.txn.set_statement(ctx.statement.text.clone());
     let tables = StatementTables::of(ctx, statement).await?;
     check_read_only(ctx, statement, &tables)?;
-    let work = ctx.txn.statement(&ctx.vars, access(statement, &tables)).await?;
+    let work = ctx
+        .txn
+        .statement(&ctx.vars, access(ctx, statement, &tables))
+        .await?;
     let eval = eval_context(ctx, is_dml(statement), params);
     let mode = PlanMode {
         explains: true,

@@ -145,7 +145,10 @@ async fn plan_and_copy(
         None => StatementTables::of(ctx, statement).await?,
     };
     check_read_only(ctx, statement, &tables)?;
-    let work = ctx.txn.statement(&ctx.vars, access(statement, &tables)).await?;
+    let work = ctx
+        .txn
+        .statement(&ctx.vars, access(ctx, statement, &tables))
+        .await?;
     let eval = eval_context(ctx, true, &[]);
     let planned = plan(ctx, statement, &tables, &eval, work.read_ts, PlanMode::default()).await?;
     let plan = DigestedPlan::new(planned);

@@ -41,7 +41,7 @@ pub fn evaluate_variable<'a>(
 
 async fn compute(ctx: &mut SessionContext, expr: &Expr, params: &[Datum]) -> Result<UserVariable> {
     let tables = StatementTables::of_expr(ctx, expr).await?;
-    let work = ctx.txn.statement(&ctx.vars, tables.to_read()).await?;
+    let work = ctx.txn.statement(&ctx.vars, tables.to_read(ctx)).await?;
     let eval = eval_context(ctx, false, params);
     let view = PlanView::new(ctx, &tables);
     let env = PlanEnv::new(

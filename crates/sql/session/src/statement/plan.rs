@@ -20,12 +20,12 @@ use crate::program_state::ResultUse;
 use crate::txn::statement::Access;
 
 /// Returns the kind of access that the statement needs from its transaction.
-pub fn access(statement: &Statement, tables: &StatementTables) -> Access {
+pub fn access(ctx: &SessionContext, statement: &Statement, tables: &StatementTables) -> Access {
     let Statement::Query(query) = statement else {
         return Access::Write;
     };
     if query.locks.is_empty() || tables.is_empty() {
-        tables.to_read()
+        tables.to_read(ctx)
     } else if query.locks.iter().all(|lock| !lock.for_update) {
         Access::Share
     } else {

@@ -227,7 +227,10 @@ async fn run_inner(
     let named = named
         .ok_or_else(|| Error::bug("a prepared statement has neither resolved tables nor a cached plan"))?;
     check_read_only(ctx, statement, named)?;
-    let work = ctx.txn.statement(&ctx.vars, access(statement, named)).await?;
+    let work = ctx
+        .txn
+        .statement(&ctx.vars, access(ctx, statement, named))
+        .await?;
     let plan = plan_again(ctx, statement, kept, tables, &eval, work.read_ts).await?;
     let _shown = ctx.statement.show_plan(&plan, params);
     let result = run_planned(ctx, &plan.planned, &eval, work, sink).await;

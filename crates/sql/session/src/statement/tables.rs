@@ -35,6 +35,8 @@ pub struct StatementTables {
     pub(super) estimates: Vec<EstimateExpiry>,
     /// Whether a multi-table write has tables that it may only read, because of LOCK TABLES … READ.
     has_read_locked: bool,
+    /// Whether the statement reads one of the `DICTIONARY_TABLES`.
+    reads_dictionary: bool,
 }
 
 #[derive(Debug)]
@@ -91,6 +93,32 @@ fn add_names(tree: &dyn Walk, current: Option<&str>, names: &mut Vec<(String, St
         }
     });
 }
+
+/// The tables of `information_schema` that MySQL stores in InnoDB, so that reading them takes the snapshot.
+const DICTIONARY_TABLES: [&str; 22] = [
+    "CHARACTER_SETS",
+    "CHECK_CONSTRAINTS",
+    "COLLATIONS",
+    "COLLATION_CHARACTER_SET_APPLICABILITY",
+    "COLUMNS",
+    "COLUMNS_EXTENSIONS",
+    "COLUMN_STATISTICS",
+    "EVENTS",
+    "KEY_COLUMN_USAGE",
+    "PARAMETERS",
+    "PARTITIONS",
+    "REFERENTIAL_CONSTRAINTS",
+    "ROUTINES",
+    "SCHEMATA",
+    "STATISTICS",
+    "ST_GEOMETRY_COLUMNS",
+    "TABLES",
+    "TABLE_CONSTRAINTS",
+    "TRIGGERS",
+    "VIEWS",
+    "VIEW_ROUTINE_USAGE",
+    "VIEW_TABLE_USAGE",
+];
 
 /// The maximum number of attempts to resolve a table whose definition keeps changing.
 const RESOLVE_ATTEMPTS: usize = 8;
@@ -236,7 +264,11 @@ impl StatementTables {
         table: &str,
         access: Access,
     ) -> Result<Vec<(String, String)>> {
-        if virtual_schema(database).is_some() {
+        if let Some(schema) = virtual_schema(database) {
+            self.reads_dictionary |= schema == "information_schema"
+                && DICTIONARY_TABLES
+                    .iter()
+                    .any(|name| name.eq_ignore_ascii_case(table));
             return Ok(Vec::new());
         }
         if let Some(info) = ctx.temp_tables.find(database, table).filter(|_| !access.in_view) {
@@ -385,8 +417,10 @@ impl StatementTables {
     }
 
     /// Returns the kind of transaction access that is needed to read these tables.
-    pub(super) fn to_read(&self) -> txn::statement::Access {
-        match self.is_empty() {
+    pub(super) fn to_read(&self, ctx: &SessionContext) -> txn::statement::Access {
+        // An autocommit statement has no later reads, and must not depend on the store for a timestamp.
+        let takes_snapshot = self.reads_dictionary && (ctx.txn.in_transaction() || !ctx.vars.autocommit);
+        match self.is_empty() && !takes_snapshot {
             true => txn::statement::Access::Nothing,
             false => txn::statement::Access::Read,
         }
