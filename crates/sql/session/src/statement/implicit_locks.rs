@@ -24,8 +24,9 @@ impl ImplicitLocks {
         if !state.frame.is_in_expression {
             return ImplicitLocks::None;
         }
-        // The locks can only protect a later write of the same transaction.
-        if (ctx.vars.autocommit && !ctx.txn.in_transaction()) || ctx.check_writable().is_err() {
+        // An autocommit statement releases the locks at its end, but it still waits for uncommitted rows.
+        let is_autocommit = ctx.vars.autocommit && !ctx.txn.in_transaction();
+        if (is_autocommit && ctx.is_nested()) || ctx.check_writable().is_err() {
             return ImplicitLocks::None;
         }
         match ctx.is_nested() && state.is_called_by_select {
