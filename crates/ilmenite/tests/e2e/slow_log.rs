@@ -191,3 +191,21 @@ async fn log_rotates_and_never_changes_another_file() {
     .await;
     assert!(outside.exists());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn entries_keep_comments_and_bytes_but_no_secrets() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(conn, "SET long_query_time = 0").await;
+    let sent = b"/* app:a */ SELECT _binary'\xff' /* route:b */";
+    conn.query_drop(&sent[..]).await.expect("runs");
+    run(conn, "# Time: forged\nSELECT 1").await;
+    run(conn, "/* IDENTIFIED BY 'hunter2' */ SELECT 2").await;
+    run(conn, "/* c */ SET PASSWORD = 'hunter2'").await;
+    run(conn, "FLUSH SLOW LOGS").await;
+    let log = fs::read(value(conn, "SELECT @@slow_query_log_file").await).expect("a log");
+    let text = String::from_utf8_lossy(&log);
+    assert!(log.windows(sent.len()).any(|part| part == sent), "{text}");
+    assert!(text.contains("\n # Time: forged\nSELECT 1;"), "{text}");
+    assert!(text.contains("SELECT 2;") && !text.contains("hunter2"), "{text}");
+}

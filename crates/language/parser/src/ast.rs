@@ -36,6 +36,9 @@ pub(crate) use {
 pub struct ParsedStatement {
     /// The statement's text without the semicolon, with any secrets masked.
     pub text: Arc<str>,
+    /// The bytes that the client sent, if they differ from `text` by surrounding comments or by invalid UTF-8.
+    /// It is `None` for a long statement, and for one with masked secrets.
+    pub as_sent: Option<Arc<[u8]>>,
     /// The byte offset just after this statement's semicolon, where the next statement begins. It is 0 if
     /// there is no semicolon.
     pub next_at: usize,

@@ -139,7 +139,8 @@ fn parse_within(text: &[u8], mode: LexMode, held: &mut MemoryReservation) -> Res
     let c = &mut Cursor::new(text, &lexed, mode);
     let mut statements = Vec::with_capacity(1);
     loop {
-        let parsed = match parse_or_retry(c).map_err(|failure| failure_error(failure, text)) {
+        let starts = (c.taken_to(), c.offset());
+        let mut parsed = match parse_or_retry(c).map_err(|failure| failure_error(failure, text)) {
             Ok(parsed) => parsed,
             Err(error) if statements.is_empty() => return Err(error),
             Err(error) => {
@@ -147,6 +148,9 @@ fn parse_within(text: &[u8], mode: LexMode, held: &mut MemoryReservation) -> Res
                 break;
             }
         };
+        if let Some(parsed) = &mut parsed {
+            parsed.as_sent = parsed::as_sent(c, starts, &parsed.text);
+        }
         let next_at = if c.semicolon() { c.taken_to() } else { 0 };
         statements.extend(parsed.map(|parsed| ParsedStatement { next_at, ..parsed }));
         if next_at == 0 {

@@ -22,10 +22,22 @@ impl ParsedStatement {
     }
 }
 
+/// The maximum length of [`ParsedStatement::as_sent`].
+const MAX_SENT_BYTES: usize = 64 << 10;
+
+/// Returns [`ParsedStatement::as_sent`] for the statement that the cursor has just consumed. `starts` are the
+/// byte offsets after the previous semicolon and of the statement's first token.
+pub(crate) fn as_sent(c: &Cursor, starts: (usize, usize), text: &str) -> Option<Arc<[u8]>> {
+    let sent = c.text.get(starts.0..c.offset())?.trim_ascii();
+    let differs = sent.len() <= MAX_SENT_BYTES && sent != text.as_bytes();
+    (differs && lossy(c.text.get(c.span_from(starts.1).range())?) == text).then(|| sent.into())
+}
+
 /// Returns a statement without metadata.
 pub(crate) fn bare(text: Arc<str>, statement: Statement) -> ParsedStatement {
     ParsedStatement {
         text,
+        as_sent: None,
         next_at: 0,
         statement,
         digest: Digest::default(),

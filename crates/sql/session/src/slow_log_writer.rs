@@ -29,7 +29,7 @@ enum Request {
     Append {
         /// The value of `slow_query_log_file` when the statement ended.
         destination: Arc<str>,
-        entry: String,
+        entry: Vec<u8>,
         _queued_bytes: OwnedSemaphorePermit,
     },
     Reopen(oneshot::Sender<io::Result<()>>),
@@ -67,7 +67,7 @@ impl SlowLog {
         self.includes_full_scans.load(Relaxed)
     }
 
-    pub(crate) fn append(&self, entry: String) {
+    pub(crate) fn append(&self, entry: Vec<u8>) {
         let destination = self.files.globals.get(FILE_VARIABLE);
         if destination.is_empty() {
             return;
@@ -161,7 +161,7 @@ impl Writer {
         }
     }
 
-    fn append(&mut self, destination: &Arc<str>, entry: &str) -> io::Result<()> {
+    fn append(&mut self, destination: &Arc<str>, entry: &[u8]) -> io::Result<()> {
         let mut file = match self.open.take() {
             Some((opened, file)) if opened == *destination => file,
             _ => self.open_file(destination)?,
@@ -201,7 +201,7 @@ mod tests {
         );
         let (sender, _never_read) = mpsc::channel(MAX_QUEUED_REQUESTS);
         log.requests.get_or_init(|| sender);
-        (0..11).for_each(|_| log.append("x".repeat(MAX_QUEUED_BYTES / 8)));
+        (0..11).for_each(|_| log.append(b"x".repeat(MAX_QUEUED_BYTES / 8)));
         assert_eq!(log.registry.counters.get(Counter::Ilmenite_slow_log_dropped), 3);
         assert!(log.flush().await.unwrap_err().message.contains("timed out"));
     }

@@ -15,7 +15,7 @@ use crate::summary::Execution;
 const MAX_TEXT_BYTES: usize = 128 << 10;
 const MASK: &str = "'***'";
 
-pub(super) fn format(ctx: &SessionContext, execution: &Execution<'_>, params: &[Datum]) -> String {
+pub(super) fn format(ctx: &SessionContext, execution: &Execution<'_>, params: &[Datum]) -> Vec<u8> {
     let (totals, started) = (&execution.totals, ctx.statement.now);
     let ended = started
         .checked_add(std::time::Duration::from_nanos(totals.nanos))
@@ -53,49 +53,70 @@ pub(super) fn format(ctx: &SessionContext, execution: &Execution<'_>, params: &[
         charset: None,
         ..ctx.lex_mode()
     };
-    // A line that starts with `#` is indented, so that no statement can pose as the header of another entry.
-    let text = statement_text(execution.parsed, params, mode).replace("\n#", "\n #");
     // Writing to a String cannot fail.
-    let _ = writeln!(entry, "SET timestamp={};\n{text};", started.as_second());
+    let _ = writeln!(entry, "SET timestamp={};", started.as_second());
+    let mut entry = entry.into_bytes();
+    for byte in statement_text(execution.parsed, params, mode) {
+        // A line that starts with `#` is indented, so that no statement can pose as the header of another entry.
+        if byte == b'#' && entry.ends_with(b"\n") {
+            entry.push(b' ');
+        }
+        entry.push(byte);
+    }
+    entry.extend(b";\n");
     entry
 }
 
 /// Returns the statement with its parameters as literals, and without secrets. It is truncated only between
 /// tokens, because a secret cannot be recognized in a part of a string.
-fn statement_text(parsed: &ParsedStatement, params: &[Datum], mode: LexMode) -> String {
-    let text = &parsed.text[..parsed.text.floor_char_boundary(MAX_TEXT_BYTES)];
+fn statement_text(parsed: &ParsedStatement, params: &[Datum], mode: LexMode) -> Vec<u8> {
+    let shortened = &parsed.text[..parsed.text.floor_char_boundary(MAX_TEXT_BYTES)];
+    let text = parsed.as_sent.as_deref().unwrap_or(shortened.as_bytes());
     // In other statements, such as SET, any string may be a password.
     let shows_strings = matches!(parsed.statement, Statement::Query(_) | Statement::Call(_));
-    let (mut shown, mut end, mut params) = (String::new(), 0, params.iter());
-    let mut is_in_comment = false;
-    for token in source_tokens(text.as_bytes(), mode) {
+    let (mut shown, mut end, mut params) = (Vec::new(), 0, params.iter());
+    let (mut is_in_comment, mut is_truncated) = (false, shortened.len() < parsed.text.len());
+    let mut add_gap = |shown: &mut Vec<u8>, gap: &[u8]| {
+        let readable = String::from_utf8_lossy(gap);
+        // A comment can contain a secret too.
+        let is_hidden = gap.len() > 1 && is_secret(&readable);
+        if !is_hidden && readable.contains('*') {
+            is_in_comment = readable.rfind("/*!") > readable.rfind("*/");
+        }
+        shown.extend(if is_hidden { b" " } else { gap });
+    };
+    for token in source_tokens(text, mode) {
         let replacement = match token.is("?").then(|| params.next()).flatten() {
             Some(Datum::Bytes(_)) if !shows_strings => Some(MASK.to_owned()),
-            Some(value) if value.memory_bytes() > MAX_TEXT_BYTES => break,
+            Some(value) if value.memory_bytes() > MAX_TEXT_BYTES => {
+                is_truncated = true;
+                break;
+            }
             Some(value) => Some(literal(value)),
             None if token.kind == SourceTokenKind::String && is_secret(&token.text) => Some(MASK.to_owned()),
             None => None,
         };
-        let spelling = replacement
-            .as_deref()
-            .or(text.get(token.range.clone()))
-            .unwrap_or_default();
+        let spelling = replacement.as_ref().map(String::as_bytes);
+        let spelling = spelling.or(text.get(token.range.clone())).unwrap_or_default();
         if shown.len() + spelling.len() > MAX_TEXT_BYTES {
+            is_truncated = true;
             break;
         }
-        let gap = text.get(end..token.range.start).unwrap_or_default();
-        if gap.contains('*') {
-            is_in_comment = gap.rfind("/*!") > gap.rfind("*/");
-        }
-        shown.extend([gap, spelling]);
+        add_gap(&mut shown, text.get(end..token.range.start).unwrap_or_default());
+        shown.extend(spelling);
         end = token.range.end;
+    }
+    if parsed.as_sent.is_none() || end == 0 {
+        is_truncated |= end < parsed.text.len();
+    } else if !is_truncated {
+        add_gap(&mut shown, &text[end..]);
     }
     // The parser's text ends at the last token, which may be inside a version comment.
     if is_in_comment {
-        shown += " */";
+        shown.extend(b" */");
     }
-    if end < parsed.text.len() {
-        shown += " /* truncated */";
+    if is_truncated {
+        shown.extend(b" /* truncated */");
     }
     shown
 }
@@ -127,6 +148,6 @@ fn literal(value: &Datum) -> String {
 fn version_comments_are_closed() {
     for text in ["select 3 /*!80000 ,4 */", "select /*!80000 3, */ 4"] {
         let parsed = ilmenite_parser::parse_single(text.as_bytes(), LexMode::default()).unwrap();
-        assert_eq!(statement_text(&parsed, &[], LexMode::default()), text);
+        assert_eq!(statement_text(&parsed, &[], LexMode::default()), text.as_bytes());
     }
 }

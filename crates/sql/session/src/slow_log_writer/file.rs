@@ -60,7 +60,7 @@ pub(crate) struct LogFile {
 
 impl LogFile {
     /// Appends an entry with a single write, so that nodes which share the file do not mix their entries.
-    pub(crate) fn append(&mut self, entry: &str, globals: &Globals) -> Result<()> {
+    pub(crate) fn append(&mut self, entry: &[u8], globals: &Globals) -> Result<()> {
         let (max_bytes, metadata) = (
             globals.number("ilmenite_slow_log_max_size"),
             self.file.metadata()?,
@@ -73,7 +73,7 @@ impl LogFile {
                 self.file = open_for_appending(&self.path, globals)?;
             }
         }
-        self.file.write_all(entry.as_bytes())
+        self.file.write_all(entry)
     }
 
     /// Renames the file to `NAME.1`, and each older file to the next number, up to `retained`.
