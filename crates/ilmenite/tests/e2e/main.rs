@@ -42,4 +42,5 @@ mod survival;
 mod take_over;
 mod transaction_characteristics;
 mod upgrade;
+mod views;
 mod workload_views;

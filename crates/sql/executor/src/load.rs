@@ -161,10 +161,13 @@ impl<'a> Loader<'a> {
         };
         let mut text = TextRows::new(records, plan, table.clone(), target.write.eval);
         text.defers_nulls = true;
+        let id_field = table.auto_increment.and_then(field_of);
+        let mut inserter = Inserter::new(&cx, target, action, nulls, false);
+        inserter.checks = &plan.checks;
         Ok(Loader {
             text,
-            id_field: table.auto_increment.and_then(field_of),
-            inserter: Inserter::new(&cx, target, action, nulls, false),
+            id_field,
+            inserter,
             cx,
             skipped: 0,
         })

@@ -139,6 +139,8 @@ pub struct LoadPlan {
     /// The only partitions into which rows may be loaded, if the statement has a PARTITION clause.
     pub partitions: Option<Arc<[TableId]>>,
     pub items: Vec<LoadItem>,
+    /// The WITH CHECK OPTION conditions of the view that the statement names.
+    pub checks: Vec<RowCheck>,
     /// The assignments of the SET clause. They are evaluated on the row being built.
     pub assignments: Vec<AssignmentPlan>,
     pub defaults: Vec<Option<Expr>>,

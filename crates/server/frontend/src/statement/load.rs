@@ -191,10 +191,17 @@ pub(crate) async fn plan_for_import(
             tables.put_new(&job.table.schema.original, Arc::new(created.clone()));
             tables
         }
+        None if names_view(ctx, statement)? => return Err(Error::not_supported_yet("IMPORT INTO a view")),
         None => tables_of(ctx, statement, false).await?,
     };
     let (eval, read_ts) = (eval_context(ctx, true, &[]), ctx.engine.store.timestamp().await?);
     Ok(plan(ctx, statement, &tables, &eval, read_ts)?.0)
+}
+
+fn names_view(ctx: &SessionContext, statement: &LoadData) -> Result<bool> {
+    let (schema, database) = (ctx.schema(), ctx.database_of(&statement.table)?);
+    let found = schema.table(database, &statement.table.name);
+    Ok(found.is_some_and(|table| table.view.is_some()))
 }
 
 /// Resolves the target table and pins its definition (takes a metadata lock), for writing if `writes` is set.
@@ -298,6 +305,7 @@ pub(crate) async fn why_no_import(
             "the statement does not run in its own autocommit transaction, or is SERIALIZABLE",
         ),
         (ctx.table_locks.hold(), "the session has locked tables"),
+        (names_view(ctx, load)?, "the target is a view"),
         (
             insert_fires_triggers(table, load.on_duplicate == OnDuplicate::Replace),
             "the table has triggers",

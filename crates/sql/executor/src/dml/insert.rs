@@ -61,7 +61,7 @@ impl NewRow {
 pub(crate) struct Inserter<'a> {
     pub(super) target: Target<'a>,
     pub(super) nulls: NotNullRules,
-    pub(super) checks: &'a [RowCheck],
+    pub(crate) checks: &'a [RowCheck],
     action: DuplicateKeyAction<'a>,
     batch: WriteBatch<NewRow>,
     ids: ReservedIds<'a>,
