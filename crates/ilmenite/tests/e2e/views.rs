@@ -3,7 +3,7 @@
 use mysql_async::Conn;
 
 use crate::support::upgrade::texts;
-use crate::support::{Server, refused, run};
+use crate::support::{Server, connect_as, refused, run};
 
 async fn run_all(conn: &mut Conn, script: &str) {
     for sql in script.split(';') {
@@ -32,4 +32,52 @@ async fn load_data_writes_through_a_view() {
     run(conn, &load("IGNORE INTO TABLE small (s, @n) SET id = @n + 1")).await;
     let all = texts(conn, "SELECT * FROM t ORDER BY id").await;
     assert_eq!(all, ["1|7|a", "2|7|a", "20|7|b", "101|7|a", "120|7|b"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_invoker_view_needs_only_the_privileges_that_a_statement_uses() {
+    let server = Server::start().await;
+    let script = "CREATE TABLE t (id INT PRIMARY KEY, secret INT DEFAULT 5); INSERT INTO t VALUES (1, 9);
+        CREATE TABLE other (a INT);
+        CREATE SQL SECURITY INVOKER VIEW v AS SELECT id, secret, secret + 1 AS next, id + 1 AS later FROM t;
+        CREATE SQL SECURITY INVOKER VIEW nested AS SELECT id, next FROM v;
+        CREATE SQL SECURITY INVOKER VIEW filtered AS SELECT id FROM t WHERE secret > 0;
+        CREATE SQL SECURITY INVOKER VIEW plain AS SELECT id, secret FROM t;
+        CREATE USER reader, writer; GRANT SELECT (id), INSERT, UPDATE ON t TO reader;
+        GRANT INSERT, UPDATE, DELETE ON t TO writer; GRANT ALL ON other TO writer;
+        GRANT ALL ON v TO reader; GRANT ALL ON nested TO reader; GRANT ALL ON filtered TO reader, writer;
+        GRANT ALL ON plain TO reader, writer";
+    run_all(&mut server.connect().await, script).await;
+    let reader = &mut connect_as(&server, "reader").await;
+    run_all(reader, "USE test; UPDATE v SET secret = 8 WHERE id = 1").await;
+    assert_eq!(texts(reader, "SELECT id, later FROM v").await, ["1|2"]);
+    assert_eq!(texts(reader, "SELECT id FROM nested").await, ["1"]);
+    for sql in [
+        "SELECT * FROM v",
+        "SELECT id FROM v ORDER BY next",
+        "SELECT DEFAULT(secret) FROM v",
+        "SELECT (SELECT secret) FROM v",
+        "SELECT 1 FROM v JOIN plain USING (secret)",
+        "SELECT next FROM nested",
+        "SELECT id FROM filtered",
+        "UPDATE v SET id = secret",
+        "INSERT INTO plain VALUES (1, 0) ON DUPLICATE KEY UPDATE id = secret",
+    ] {
+        assert_eq!(refused(reader, sql).await, 1356, "{sql}");
+    }
+    let writer = &mut connect_as(&server, "writer").await;
+    run_all(
+        writer,
+        "USE test; INSERT INTO plain VALUES (2, 2); UPDATE plain SET secret = 0",
+    )
+    .await;
+    for sql in [
+        "SELECT COUNT(*) FROM plain",
+        "DELETE FROM plain WHERE id = 1",
+        "DELETE FROM filtered",
+        "UPDATE other, plain SET a = 1",
+    ] {
+        assert_eq!(refused(writer, sql).await, 1356, "{sql}");
+    }
+    run(writer, "DELETE FROM plain").await;
 }

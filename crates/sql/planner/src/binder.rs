@@ -36,7 +36,6 @@ use ilmenite_catalog::TableRef;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, WindowCall};
 use ilmenite_parser::sql::{Walk, Window};
-use ilmenite_plan::{Privilege, PrivilegeExtent};
 
 use crate::context::PlanEnv;
 use crate::logical::block::QueryBlock;
@@ -152,10 +151,7 @@ impl<'a> Binder<'a> {
     /// after all column references to the block have been bound.
     fn check_columns_read(&self, level: usize) -> Result<()> {
         for source in &self.blocks[level].sources {
-            if let (PrivilegeExtent::Columns, Some(table)) = (source.readable, source.named_table()) {
-                self.env
-                    .check_columns(Privilege::Select, table, source.columns_used())?;
-            }
+            self.check_readable(source, source.columns_used())?;
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use ilmenite_expr::{
     UserVariable, WindowCall,
 };
 use ilmenite_parser::sql::{Expr as Ast, Over, Query, Window, walk_expressions};
-use ilmenite_plan::{Privilege, PrivilegeExtent};
+use ilmenite_plan::Privilege;
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use super::defaults::{RowScope, base_column, default_expr};
@@ -143,11 +143,7 @@ impl Scope for BlockScope<'_, '_> {
             .find_in_block(self.level, name, self.clause())?
             .ok_or_else(|| self.unknown(name))?;
         let named = &self.binder.blocks[self.level].sources[source];
-        if let (PrivilegeExtent::Columns, Some(table)) = (named.readable, named.named_table()) {
-            self.binder
-                .env
-                .check_columns(Privilege::Select, table, [column])?;
-        }
+        self.binder.check_readable(named, [column].into_iter())?;
         let (info, column) = base_column(
             &self.binder.shared,
             &self.binder.blocks[self.level],

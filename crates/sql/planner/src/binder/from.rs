@@ -297,7 +297,11 @@ impl Binder<'_> {
         let readable = if self.blocks[level].is_write && self.views.is_empty() {
             PrivilegeExtent::Table
         } else {
-            env.extent(Privilege::Select, database, table)?
+            match env.extent(Privilege::Select, database, table) {
+                // A write may read nothing from the table, which `merge` checks.
+                Err(_) if self.blocks[level].is_write && self.is_invoker() => PrivilegeExtent::Columns,
+                extent => extent?,
+            }
         };
         self.named_table(
             level,

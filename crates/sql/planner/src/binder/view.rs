@@ -105,7 +105,7 @@ impl Binder<'_> {
                     },
                 )
             }
-            ViewExpansion::Tables(tree, columns) if columns.len() == view.info.columns.len() => {
+            ViewExpansion::Tables(tree, columns, denied) if columns.len() == view.info.columns.len() => {
                 let source = Source::new(
                     alias,
                     Some(view.database.to_string()),
@@ -116,6 +116,7 @@ impl Binder<'_> {
                     level,
                     Source {
                         readable,
+                        denied,
                         view: Some(view),
                         ..source
                     },
@@ -269,19 +270,36 @@ impl Binder<'_> {
             block.view_checks.extend(checks);
         }
         block.view_conditions.extend(conditions);
-        let mut columns = Vec::with_capacity(select.items.len());
+        let is_write = block.is_write;
+        // Like MySQL, check an INVOKER view's select items only if the statement uses them.
+        let defers = self.is_invoker() && order.is_empty();
+        let hides_rows = match self.check_own_sources(level, first) {
+            Err(_)
+                if defers && is_write && select.filter.is_none() && matches!(tree, FromTree::Source(_)) =>
+            {
+                true
+            }
+            checked => checked.map(|()| false)?,
+        };
+        let (mut columns, mut denied) = (Vec::with_capacity(select.items.len()), Vec::new());
         for item in &select.items {
             let SelectItem::Expr { expr: ast, .. } = item else {
                 return Err(Error::bug(
                     "cannot merge a view whose select list contains an unexpanded *",
                 ));
             };
+            match self.check_columns_named(level, ast) {
+                checked if defers => denied.extend((hides_rows || checked.is_err()).then_some(columns.len())),
+                checked => checked?,
+            }
             columns.push(self.view_column(level, ast)?);
         }
         if !order.is_empty() {
             self.blocks[level].view_order = self.order_of_view(level, select, &columns, order)?;
         }
-        let env = self.env;
+        if !defers {
+            self.check_own_sources(level, first)?;
+        }
         let block = &mut self.blocks[level];
         (block.parent, block.visible, block.first_operand, block.selected) = around;
         // Mark the tables just added as belonging to this view, which will be the block's next FROM entry.
@@ -289,16 +307,58 @@ impl Binder<'_> {
         let view = block.sources.len();
         let own = block.sources[first..].iter_mut();
         for source in own.filter(|source| source.read_for.is_none()) {
-            // Check the privileges on the columns that the view reads now, in the view's security context.
-            // Then mark the table as fully readable, so that the outer query does not check those columns
+            // The view's reads have been checked in its security context. The outer query must not check them
             // against its own user.
-            if let (PrivilegeExtent::Columns, Some(table)) = (source.readable, source.named_table()) {
-                env.check_columns(Privilege::Select, table, source.columns_used())?;
-            }
             source.readable = PrivilegeExtent::Table;
+            source.denied.clear();
             source.read_for = Some(view);
         }
-        Ok(ViewExpansion::Tables(tree, columns))
+        Ok(ViewExpansion::Tables(tree, columns, denied))
+    }
+
+    /// Returns whether the innermost open view has SQL SECURITY INVOKER.
+    pub(super) fn is_invoker(&self) -> bool {
+        self.env.acting.borrow().last().is_some_and(Option::is_none)
+    }
+
+    /// Checks the SELECT privilege for reading the rows of `source`, and the given columns.
+    pub(super) fn check_readable(&self, source: &Source, columns: impl Iterator<Item = usize>) -> Result<()> {
+        let Some(table) = source.named_table().filter(|_| is_restricted(source)) else {
+            return Ok(());
+        };
+        let columns = Vec::from_iter(columns);
+        if source.denied.len() == source.column_count() || columns.iter().any(|at| source.denied.contains(at))
+        {
+            return Err(Error::view_invalid(format!(
+                "{}.{}",
+                table.database, table.info.name
+            )));
+        }
+        match source.readable {
+            PrivilegeExtent::Columns => self.env.check_columns(Privilege::Select, table, columns),
+            PrivilegeExtent::Table => Ok(()),
+        }
+    }
+
+    /// Checks the columns that the view being merged has read so far. Its sources start at `first`.
+    fn check_own_sources(&self, level: usize, first: usize) -> Result<()> {
+        let mut own = self.blocks[level].sources[first..].iter();
+        own.try_for_each(|source| self.check_readable(source, source.columns_used()))
+    }
+
+    /// Checks the columns of the view's tables that a select item names.
+    fn check_columns_named(&mut self, level: usize, item: &Ast) -> Result<()> {
+        let mut names = ColumnCollector(Vec::new());
+        if self.blocks[level].sources.iter().any(is_restricted) {
+            let _ = item.walk(&mut names);
+        }
+        for name in &names.0 {
+            // Binding the item reports an unknown or ambiguous name.
+            if let Ok(Some((source, column))) = self.find_in_block(level, &name.into(), Clause::Fields) {
+                self.check_readable(&self.blocks[level].sources[source], [column].into_iter())?;
+            }
+        }
+        Ok(())
     }
 
     /// Binds the view's ORDER BY, which may refer to the view's select list by name or by position.
@@ -347,11 +407,6 @@ impl Binder<'_> {
             && let Some((source, column)) = self.find_in_block(level, &name, Clause::Fields)?
         {
             let found = &self.blocks[level].sources[source];
-            if found.readable == PrivilegeExtent::Columns
-                && let Some(table) = found.named_table()
-            {
-                self.env.check_columns(Privilege::Select, table, [column])?;
-            }
             let ty = found.column(column).1.clone();
             return Ok((ViewColumn::Column(source, column), ty));
         }
@@ -406,7 +461,8 @@ pub fn view_options(view: &TableInfo, session: BuildOptions) -> BuildOptions {
 
 enum ViewExpansion {
     Rows(Box<LogicalQuery>),
-    Tables(FromTree, Vec<(ViewColumn, FieldType)>),
+    /// The view's tables, its columns, and the value of `Source::denied`.
+    Tables(FromTree, Vec<(ViewColumn, FieldType)>, Vec<usize>),
 }
 
 /// Returns the view's SELECT if the view is mergeable, which means that each view row corresponds to one row
@@ -484,6 +540,19 @@ impl<F: FnMut(&Query) -> bool> AstVisitor for MergeBlockerVisitor<F> {
             }
             _ => ControlFlow::Continue(()),
         }
+    }
+}
+
+fn is_restricted(source: &Source) -> bool {
+    source.readable == PrivilegeExtent::Columns || !source.denied.is_empty()
+}
+
+struct ColumnCollector(Vec<sql::ColumnRef>);
+
+impl AstVisitor for ColumnCollector {
+    fn visit_column(&mut self, column: &sql::ColumnRef) -> ControlFlow<()> {
+        self.0.push(column.clone());
+        ControlFlow::Continue(())
     }
 }
 

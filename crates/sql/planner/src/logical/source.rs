@@ -87,6 +87,8 @@ pub(crate) struct Source {
     pub hints: IndexHints,
     /// Whether the user has the SELECT privilege on the whole table or only on some columns.
     pub readable: PrivilegeExtent,
+    /// The columns of a merged INVOKER view that are computed from columns which the user may not read.
+    pub denied: Vec<usize>,
     /// The view definition, if this source is a view.
     pub view: Option<ResolvedTable>,
     /// If this table was added to the query by merging a view, the index of that view among the block's FROM
@@ -108,6 +110,7 @@ impl Source {
             lock: None,
             hints: IndexHints::default(),
             readable: PrivilegeExtent::Table,
+            denied: Vec::new(),
             view: None,
             read_for: None,
         }

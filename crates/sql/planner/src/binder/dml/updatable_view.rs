@@ -156,6 +156,11 @@ fn through(
         }
         base = Some(source);
     }
+    if !updated.is_empty() {
+        // The assignments can read any column of the existing row.
+        let source = &binder.blocks[level].sources[top];
+        binder.check_readable(source, 0..all)?;
+    }
     for name in updated {
         binder.changed_column(level, Privilege::Update, top, own_column(view, alias, name)?)?;
     }

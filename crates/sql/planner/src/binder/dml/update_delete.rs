@@ -65,6 +65,7 @@ fn check_reads(binder: &Binder<'_>, level: usize, targets: &[usize]) -> Result<(
             binder
                 .env
                 .check_columns(Privilege::Select, table, source.columns_used())?;
+            binder.check_readable(source, source.columns_used())?;
         }
     }
     Ok(())
