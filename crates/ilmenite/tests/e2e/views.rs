@@ -81,3 +81,15 @@ async fn an_invoker_view_needs_only_the_privileges_that_a_statement_uses() {
     }
     run(writer, "DELETE FROM plain").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_delete_privilege_reveals_no_column() {
+    let server = Server::start().await;
+    let script = "CREATE TABLE t (id INT, secret INT); CREATE USER u; GRANT DELETE, SELECT (id) ON t TO u;
+        GRANT CREATE TEMPORARY TABLES ON test.* TO u";
+    run_all(&mut server.connect().await, script).await;
+    let conn = &mut connect_as(&server, "u").await;
+    run_all(conn, "USE test; CREATE TEMPORARY TABLE own (a INT)").await;
+    assert_eq!(texts(conn, "SHOW COLUMNS FROM t").await, ["id|int|YES||NULL|"]);
+    assert_eq!(texts(conn, "SHOW COLUMNS FROM own").await.len(), 1);
+}

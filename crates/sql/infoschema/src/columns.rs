@@ -230,7 +230,8 @@ fn columns(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
         let on_table = privileges(ctx, schema, name, None);
         let grants = &ctx.privileges.grants;
         let by_column = grants.has_columns_of(schema, name);
-        let sees_all = !by_column || grants.sees_all_of(schema, name);
+        // As in MySQL, a privilege that has no column-level form, such as DELETE, reveals no column.
+        let sees_all = ilmenite_plan::virtual_schema(schema).is_some() || ctx.temp_tables.has(info.id);
         for column in info.public_columns() {
             if !filter.admits("COLUMN_NAME", &column.name.original) {
                 continue;
