@@ -152,6 +152,9 @@ impl RangeMatcher<'_> {
             (Op::Column { slot, .. }, _) => *slot == self.slot,
             // An ENUM is compared by member name, through an implicit cast.
             (Op::Cast { implicit: true, .. }, [column]) => self.ty.tp == TypeCode::Enum && self.is(column),
+            (Op::Collate, [column]) => {
+                self.ty.is_string() && expr.field_type().collation == self.ty.collation && self.is(column)
+            }
             _ => false,
         }
     }
@@ -167,7 +170,9 @@ impl RangeMatcher<'_> {
         let is_utf8 = self.ty.is_string() && own.charset().name == Collation::UTF8MB4_BIN.charset().name;
         is_utf8
             && *other != own
-            && (other.is_binary() || (*other == Collation::UTF8MB4_BIN && own.is_pad_space()))
+            && (other.is_binary()
+                || other.name() == "utf8mb4_0900_bin"
+                || (*other == Collation::UTF8MB4_BIN && own.is_pad_space()))
     }
 
     /// Returns whether `value` can be a range endpoint when it is compared with the column using `comparer`.
