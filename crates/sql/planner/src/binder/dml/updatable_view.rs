@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use ilmenite_catalog::Name;
-use ilmenite_error::{Error, Result};
+use ilmenite_error::{Error, Result, code};
 use ilmenite_parser::sql::ColumnRef;
 use ilmenite_plan::{Privilege, PrivilegeExtent, ResolvedTable, RowCheck};
 use ilmenite_types::{FieldFlags, TypeCode};
@@ -12,16 +12,22 @@ use ilmenite_types::{FieldFlags, TypeCode};
 use super::assignment::own_column;
 use super::check_option::checks_of_insert;
 use crate::binder::Binder;
-use crate::logical::source::{SourceKind, ViewColumn};
+use crate::logical::source::{Source, SourceKind, ViewColumn};
 
 impl Binder<'_> {
-    /// Runs `f` in the security context of `view`.
-    fn within<T>(&self, view: &ResolvedTable, f: impl FnOnce() -> Result<T>) -> Result<T> {
+    /// Runs `f` in the security context of `view`, whose FROM entry is `source`.
+    fn within<T>(&self, source: &Source, view: &ResolvedTable, f: impl FnOnce() -> Result<T>) -> Result<T> {
         let rights = view.view.as_ref().and_then(|view| view.rights.clone());
         self.env.acting.borrow_mut().push(rights);
         let result = f();
         self.env.acting.borrow_mut().pop();
-        result
+        // The error must not reveal the names behind the view to a user who cannot read them.
+        result.map_err(|error| match error.code {
+            code::table_access_denied | code::column_access_denied if !source.denied.is_empty() => {
+                Error::view_invalid(name_of(view))
+            }
+            _ => error,
+        })
     }
 
     /// Resolves a column that an UPDATE assigns, possibly through views, to the base table's FROM entry index
@@ -40,7 +46,9 @@ impl Binder<'_> {
             let ViewColumn::Column(source, column) = columns[column].0 else {
                 return Err(Error::column_not_updatable(found.column(column).0));
             };
-            return self.within(view, || self.changed_column(level, privilege, source, column));
+            return self.within(found, view, || {
+                self.changed_column(level, privilege, source, column)
+            });
         }
         match found.table() {
             Some(table) if found.read_for.is_some() => self.env.check_columns(privilege, table, [column])?,
@@ -66,7 +74,7 @@ impl Binder<'_> {
             (SourceKind::View { .. }, Some(view)) => {
                 let mut own = (0..sources.len()).filter(|at| sources[*at].read_for == Some(source));
                 match (own.next(), own.next()) {
-                    (Some(only), None) => self.within(view, || self.deleted_source(level, only)),
+                    (Some(only), None) => self.within(found, view, || self.deleted_source(level, only)),
                     _ => Err(Error::view_join_delete(name_of(view))),
                 }
             }
