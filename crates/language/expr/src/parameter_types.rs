@@ -13,7 +13,6 @@ use crate::agg::call::{AggregateCall, AggregateKind};
 use crate::node::{Expr, FuncDef, Op};
 use crate::typing::control_flow::is_result;
 use crate::typing::parameter::{is_untyped, passes_context};
-
 use crate::window::{FrameBound, WindowCall, WindowFunction};
 
 /// The types of the arguments of functions, with one letter for each: `i` for an integer, `n` for a decimal, `f` for
@@ -219,7 +218,7 @@ fn shared_type(x: &Expr, context: Option<&FieldType>) -> Option<FieldType> {
     let alternatives = x.args.iter().enumerate().filter(|(at, _)| is_alternative(x, *at));
     let typed = Vec::from_iter(alternatives.filter_map(|(_, arg)| own_type(arg)));
     match (&typed[..], &x.op) {
-        ([only], _) => Some(only.clone()),
+        ([first], _) | ([first, ..], Op::In { .. } | Op::Between { .. }) => Some(first.clone()),
         ([_, ..], _) => Some(types::common(&Vec::from_iter(&typed))),
         (_, Op::Arith(..) | Op::Negate(_)) => {
             let number = context.filter(|context| types::eval_type(context).is_number());

@@ -67,14 +67,14 @@ pub enum CastTarget {
     Duration {
         fsp: u8,
     },
-    /// A parameter's text as the DATETIME with which a date is compared, or NULL if it is invalid. Zero fields are
-    /// valid in every SQL mode. With `any_day`, so is a day that its month lacks, such as February 31.
-    ComparedTime {
+    /// A parameter's text as a date, or NULL if it is invalid. Zero fields are valid in every SQL mode. With `any_day`,
+    /// so is a day that its month lacks, such as February 31.
+    ParameterTime {
+        kind: TimeKind,
         any_day: bool,
     },
-    /// A constant that is compared with the temporal column `column`, and is no valid `kind` of value.
-    /// The value is unchanged, but
-    /// raises a warning, which fails a strict write.
+    /// A constant that is compared with the temporal column `column`, and is no valid `kind` of value. The value is
+    /// unchanged, but raises a warning, which fails a strict write.
     InvalidTime {
         kind: &'static str,
         column: Box<str>,
@@ -122,7 +122,7 @@ impl CastTarget {
             CastTarget::Char { length, .. } => with("CHAR", *length),
             CastTarget::Text { .. } | CastTarget::Escaped => "CHAR".into(),
             CastTarget::Column { ty, .. } | CastTarget::Checked { ty, .. } => CastTarget::for_type(ty).name(),
-            CastTarget::ComparedTime { .. } => "DATETIME(6)".into(),
+            CastTarget::ParameterTime { kind, .. } => kind.as_str().to_uppercase(),
             CastTarget::InvalidTime { kind, .. } => kind.to_uppercase(),
             CastTarget::Binary { length } => with("BINARY", *length),
             CastTarget::Time {
@@ -239,10 +239,11 @@ pub fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalContext)
             Some(duration) => Datum::Duration(duration.round_to_fsp(*fsp)),
             None => Datum::Null,
         },
-        CastTarget::ComparedTime { any_day } => {
+        CastTarget::ParameterTime { kind, any_day } => {
             let mut flags = value::reading_flags(ctx.sql_mode);
             flags.invalid_dates |= any_day;
-            value::to_time_of(x, TimeKind::DateTime, 6, flags, ctx)?.map_or(Datum::Null, Datum::Time)
+            let fsp = if *kind == TimeKind::Date { 0 } else { 6 };
+            value::to_time_of(x, *kind, fsp, flags, ctx)?.map_or(Datum::Null, Datum::Time)
         }
         CastTarget::InvalidTime { kind, column } => {
             ctx.lossy(Error::incorrect_time_for_column(kind, show(x), column, 1))?;

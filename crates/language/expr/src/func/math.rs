@@ -15,8 +15,8 @@ use super::define::{MANY, ResultType, pure, t_double, t_int, volatile};
 use super::fsp::fsp_of_arg;
 use crate::node::{Args, Coercibility, Expr, FuncDef, Op};
 use crate::options::BuildOptions;
+use crate::typing::arith::is_of_variable;
 use crate::typing::arith::numeric_operand;
-use crate::typing::time::is_of_variable;
 use crate::typing::{cast, collation, compare, parameter};
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[

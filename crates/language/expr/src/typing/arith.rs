@@ -4,9 +4,8 @@ use ilmenite_error::{Error, Result};
 use ilmenite_kernel::arith::{ArithOp, NumberKind, is_unsigned, number_kind};
 use ilmenite_kernel::mode::SqlMode;
 use ilmenite_kernel::types::{self, EvalType};
-use ilmenite_types::{Datum, Decimal};
+use ilmenite_types::{Datum, Decimal, TypeCode};
 
-use super::time::is_of_variable;
 use super::{cast, parameter};
 use crate::node::{Expr, Op};
 
@@ -159,4 +158,14 @@ pub(crate) fn numeric_operand(x: Expr) -> Result<Expr> {
         return Err(Error::operand_columns(1));
     }
     Ok(x.into_number())
+}
+
+/// Returns whether `number` is a decimal user variable, or decimal arithmetic on such a variable.
+pub(crate) fn is_of_variable(number: &Expr) -> bool {
+    match number.op {
+        _ if number.ty.tp != TypeCode::NewDecimal => false,
+        Op::UserVariable { .. } => true,
+        Op::Arith(..) | Op::Negate(_) => number.args.iter().any(is_of_variable),
+        _ => false,
+    }
 }

@@ -365,3 +365,12 @@ fn may_be_invalid_text(x: &Expr, charset: &Charset) -> bool {
         || (is_text_parameter(x) && charset.is_kept())
         || x.args.iter().any(|arg| may_be_invalid_text(arg, charset))
 }
+
+/// Converts a string parameter to a date or a datetime. See [`CastTarget::ParameterTime`].
+pub(super) fn parameter_to_time(parameter: Expr, kind: TimeKind, any_day: bool) -> Expr {
+    let ty = match kind {
+        TimeKind::Date => types::date(),
+        _ => types::datetime(6),
+    };
+    node(parameter, CastTarget::ParameterTime { kind, any_day }, ty, true)
+}

@@ -2,11 +2,12 @@
 //!
 //! Many drivers send every value as a string. A string in numeric context is a DOUBLE, which cannot tell large
 //! integers apart. MySQL instead gives a parameter the type of the other operands, and widens that type if the
-//! value does not fit it. Beside a date or a time, the parameter is one too. [`TextForm`] is the part of the value on which the type depends.
+//! value does not fit it. Beside a date or a time, the parameter is one too. [`TextForm`] is the part of the
+//! value on which the type depends.
 
 use ilmenite_kernel::arith::{ArithOp, NumberKind, is_unsigned, number_kind};
 use ilmenite_kernel::types;
-use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
+use ilmenite_types::{Collation, Datum, FieldType, TimeKind, TypeCode};
 
 use super::cast::{self, is_text_parameter};
 use super::{arith, control_flow};
@@ -88,12 +89,11 @@ fn is_temporal(ty: &FieldType) -> bool {
 
 /// Casts a string parameter to the kind of the temporal type `context`. A DATE is widened for a time of day.
 pub(super) fn to_temporal(x: Expr, context: &FieldType) -> Expr {
-    let ty = match context.tp {
-        TypeCode::Duration => types::time(6),
-        TypeCode::Date if x.text_form == TextForm::Plain => types::date(),
-        _ => types::datetime(6),
-    };
-    cast::implicit(x, ty)
+    match context.tp {
+        TypeCode::Duration => cast::implicit(x, types::time(6)),
+        TypeCode::Date if x.text_form == TextForm::Plain => cast::parameter_to_time(x, TimeKind::Date, false),
+        _ => cast::parameter_to_time(x, TimeKind::DateTime, false),
+    }
 }
 
 fn derive_among_if<'e>(operands: impl IntoIterator<Item = &'e mut Expr>, applies: fn(&FieldType) -> bool) {

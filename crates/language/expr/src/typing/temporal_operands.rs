@@ -5,7 +5,7 @@ use ilmenite_kernel::cast::CastTarget;
 use ilmenite_kernel::compare::is_number;
 use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_kernel::value::{self, TimeConstant};
-use ilmenite_types::{Datum, TypeCode};
+use ilmenite_types::{Datum, TimeKind, TypeCode};
 
 use super::cast;
 use super::compare::{convert, is_column};
@@ -23,7 +23,7 @@ pub(super) fn to_moment(side: Expr) -> Expr {
             TimeConstant::Time(time) => Expr::constant(Datum::Time(time), types::datetime(6)),
             TimeConstant::AtRunTime | TimeConstant::Invalid => side,
         },
-        _ if cast::is_text_parameter(&side) => to_compared_time(side, false),
+        _ if cast::is_text_parameter(&side) => cast::parameter_to_time(side, TimeKind::DateTime, false),
         _ => cast::members_to_text(side),
     }
 }
@@ -56,20 +56,13 @@ pub(super) fn check_times(sides: &[Expr]) -> Result<()> {
     Ok(())
 }
 
-fn to_compared_time(parameter: Expr, any_day: bool) -> Expr {
-    cast::node(
-        parameter,
-        CastTarget::ComparedTime { any_day },
-        types::datetime(6),
-        true,
-    )
-}
-
-/// Lets a parameter that an operator compares with a DATETIME column have any day up to 31. MySQL does so, and
+/// Lets a parameter that an operator compares with a date column have any day up to 31. MySQL does so, and
 /// applications rely on it to find the end of a month.
 pub(super) fn allow_any_day(column: &Expr, other: &mut Expr) {
-    if column.ty.tp == TypeCode::DateTime && is_column(column) && cast::is_text_parameter(other) {
-        convert(other, |parameter| to_compared_time(parameter, true));
+    if column.ty.is_time() && is_column(column) && cast::is_text_parameter(other) {
+        convert(other, |parameter| {
+            cast::parameter_to_time(parameter, TimeKind::DateTime, true)
+        });
     }
 }
 

@@ -9,19 +9,9 @@ use crate::node::{Coercibility, Expr, Op};
 /// Returns the fractional seconds precision of a temporal value computed from a decimal or double. A user
 /// variable has no declared scale, so it gets the maximum of 6.
 pub(crate) fn fsp_of_fraction(number: &Expr) -> i32 {
-    match is_of_variable(number) {
+    match super::arith::is_of_variable(number) {
         true => 6,
         false => types::fixed_digits(&number.ty).map_or(6, |scale| scale.min(6)),
-    }
-}
-
-/// Returns whether `number` is a decimal user variable, or decimal arithmetic on such a variable.
-pub(crate) fn is_of_variable(number: &Expr) -> bool {
-    match number.op {
-        _ if number.ty.tp != TypeCode::NewDecimal => false,
-        Op::UserVariable { .. } => true,
-        Op::Arith(..) | Op::Negate(_) => number.args.iter().any(is_of_variable),
-        _ => false,
     }
 }
 
