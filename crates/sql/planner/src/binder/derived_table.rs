@@ -86,17 +86,23 @@ impl Binder<'_> {
             .filter(|&parent| self.blocks[parent].carrier)
     }
 
-    /// Materializes a derived table inside a subquery once, however often the subquery runs, if it draws a random
-    /// sample (`ORDER BY RAND() LIMIT n`) or numbers its rows with a user variable. `calls_before` is the value of
+    /// Materializes a derived table that numbers its rows with a user variable, because its readers expect the
+    /// variable's final value. Inside a subquery, which may run many times, it also materializes a table that
+    /// initializes a variable or draws a random sample (`ORDER BY RAND() LIMIT n`). `calls_before` is the value of
     /// `volatile_calls` before the table was bound.
     pub(super) fn sampled_once(&mut self, mut query: LogicalQuery, calls_before: usize) -> LogicalQuery {
-        let is_sample = self.volatile_calls > calls_before
-            && self.blocks.iter().any(|block| block.carrier)
-            && !query.block.has_locks()
-            && query.outer_references().is_empty()
-            && (resolve_shared(&self.shared, &query).limit.is_some()
-                || query.has_volatile(|op| matches!(op, Op::Assign(_))));
-        if !is_sample {
+        if self.volatile_calls == calls_before
+            || query.block.has_locks()
+            || !query.outer_references().is_empty()
+        {
+            return query;
+        }
+        let assigns = query.has_volatile(|op| matches!(op, Op::Assign(_)));
+        let is_materialized = match self.blocks.iter().any(|block| block.carrier) {
+            true => assigns || resolve_shared(&self.shared, &query).limit.is_some(),
+            false => assigns && !(query.block.sources.is_empty() && query.plain_select().is_some()),
+        };
+        if !is_materialized {
             return query;
         }
         self.volatile_calls = calls_before;
