@@ -134,6 +134,7 @@ impl Comparer {
                     .map_or(0, |time| time.micros())
                     .cmp(&r.map_or(0, |time| time.micros())),
             },
+            (Comparer::Decimal, Datum::Decimal(l), Datum::Decimal(r)) => l.cmp(r),
             (Comparer::Decimal, ..) => value::to_decimal(l, ctx)?.cmp(&value::to_decimal(r, ctx)?),
             (Comparer::IntAndText, ..) => {
                 let exact = |value: &Datum| match value {

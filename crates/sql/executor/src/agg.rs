@@ -54,6 +54,9 @@ pub(crate) struct AggregateExecutor<'p> {
     aside: Vec<(SpillReader, u32)>,
     started: bool,
     sorted: Option<Box<sorted_input::SortedInput<'p>>>,
+    /// Buffers for the current row's encoded grouping key and for its values.
+    key: Vec<u8>,
+    key_values: Row,
 }
 
 /// The state of one aggregation pass, over either the operator's input or one spilled partition.
@@ -88,6 +91,8 @@ impl<'p> AggregateExecutor<'p> {
             aside: Vec::new(),
             started: false,
             sorted: None,
+            key: Vec::new(),
+            key_values: Row::new(),
         }
     }
 
@@ -120,24 +125,27 @@ impl<'p> AggregateExecutor<'p> {
             let waited = || exprs().try_for_each(|expr| expr.eval(&row, eval).map(drop));
             rt.evaluate(&self.needs, &row, waited).await?;
         }
-        let mut key = Vec::with_capacity(self.comparers.len() * 12);
-        let mut values = Row::with_capacity(self.comparers.len());
+        let (key, values) = (&mut self.key, &mut self.key_values);
+        key.clear();
+        values.clear();
+        values.reserve_exact(self.comparers.len());
         for (expr, comparer) in self.node.keys.iter().zip(&self.comparers) {
             let value = expr.eval(&row, eval)?;
-            append_group_key(&value, comparer, eval, &mut key)?;
+            append_group_key(&value, comparer, eval, key)?;
             values.push(value);
         }
         let known = match self.node.keys.is_empty() {
             true => round.groups.first().map(|_| 0),
-            false => round.table.get(&key).map(|at| *at as usize),
+            false => round.table.get(key).map(|at| *at as usize),
         };
         let at = match known {
             Some(at) => at,
             None => {
                 if let Some(parts) = &mut round.parts {
-                    let part = part_of(&round.hasher, &key);
+                    let part = part_of(&round.hasher, key);
                     return parts[part].write(&row);
                 }
+                let mut values = std::mem::take(values);
                 let mut firsts = super::basic_operators::values(&self.node.firsts, &row, eval)?;
                 let bytes = key.len() as u64
                     + GROUP_BYTES
@@ -151,7 +159,7 @@ impl<'p> AggregateExecutor<'p> {
                     let mut parts = (0..PARTS)
                         .map(|_| SpillWriter::for_intermediate_result(rt.env))
                         .collect::<Result<Vec<_>>>()?;
-                    let part = part_of(&round.hasher, &key);
+                    let part = part_of(&round.hasher, key);
                     let written = parts[part].write(&row);
                     round.parts = Some(parts);
                     return written;
@@ -163,7 +171,7 @@ impl<'p> AggregateExecutor<'p> {
                     states,
                     firsts,
                 });
-                round.table.insert(key, (round.groups.len() - 1) as u32);
+                round.table.insert(key.clone(), (round.groups.len() - 1) as u32);
                 round.groups.len() - 1
             }
         };

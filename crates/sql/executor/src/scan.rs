@@ -399,27 +399,29 @@ impl<'p> TableAccess<'p> {
             out.reserve(count);
         }
         for (start, mid, end) in entries {
-            let key = data.slice(start as usize..mid as usize);
+            let key = &data[start as usize..mid as usize];
             let value = data.slice(mid as usize..end as usize);
-            match self.entries() {
-                None => {
-                    let row = self.read_row(left, &key, &value, zone)?;
-                    self.keep(row, rt, out).await?;
-                }
-                Some(reader) if !reader.is_read(&key, &value)? => {}
+            let row = match self.entries() {
+                None => self.read_row(left, &data.slice_ref(key), &value, zone)?,
+                Some(reader) if !reader.is_read(key, &value)? => continue,
                 Some(reader) if matches!(self.scan.path, AccessPath::Index { covering: true, .. }) => {
-                    let (row, _) = self.read_entry(reader, left, &key, &value, zone)?;
-                    self.keep(row, rt, out).await?;
+                    self.read_entry(reader, left, key, &value, zone)?.0
                 }
                 Some(reader) if self.scan.index_filter.is_empty() => {
-                    pending.push_back(reader.row_key(&key, &value)?.into());
+                    pending.push_back(reader.row_key(key, &value)?.into());
+                    continue;
                 }
                 Some(reader) => {
-                    let (row, row_key) = self.read_entry(reader, left, &key, &value, zone)?;
+                    let (row, row_key) = self.read_entry(reader, left, key, &value, zone)?;
                     if super::runtime::holds_now(&self.scan.index_filter, &row, &rt.eval)? {
                         pending.push_back(row_key);
                     }
+                    continue;
                 }
+            };
+            match self.scan.filter.is_empty() {
+                true => out.push(row),
+                false => self.keep(row, rt, out).await?,
             }
         }
         if let Some(candidates) = &self.candidates {

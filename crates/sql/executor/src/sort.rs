@@ -57,15 +57,23 @@ impl<'p> SortExecutor<'p> {
         let mut rows: Vec<Row> = Vec::new();
         let mut runs: Vec<SpillReader> = Vec::new();
         let mut batch = Vec::new();
+        // The position of the last row within the limit, once the rows have been truncated to it.
+        let mut cutoff: Option<usize> = None;
         while self.input.next(rt, &mut batch).await? {
             rt.env.statement.turn().await?;
             rt.env.statement.detach_retained(&mut batch);
             rt.env.statement.count_sorted_rows(batch.len());
             for (at, row) in batch.drain(..).enumerate() {
                 rt.env.statement.turn_at(at).await?;
+                if let Some(last) = cutoff
+                    && compare(&row, &rows[last], self.keys, &rt.eval)?.is_ge()
+                {
+                    continue;
+                }
                 let bytes = row_bytes(&row);
                 if !memory.take(bytes) {
                     if !rows.is_empty() {
+                        cutoff = None;
                         runs.push(spill(&mut rows, self.keys, rt).await?);
                         memory.reset();
                         if runs.len() >= OPEN_RUNS {
@@ -82,6 +90,7 @@ impl<'p> SortExecutor<'p> {
             {
                 sort_rows(&mut rows, self.keys, rt).await?;
                 rows.truncate(top as usize);
+                cutoff = rows.len().checked_sub(1);
                 memory.reset();
                 memory.grow(rows.iter().map(|row| row_bytes(row)).sum())?;
             }
