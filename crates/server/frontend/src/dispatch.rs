@@ -323,6 +323,11 @@ impl Session {
             info: outcome.info,
             session,
             more_results,
+            // The packet that ends a result set may have no room for them.
+            changes: match outcome.rows_sent {
+                Some(_) => Vec::new(),
+                None => self.take_changes(),
+            },
         })
         .await
     }

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use ilmenite_auth::{Login, TlsClient, UserPrivileges, wildcard};
 use ilmenite_base::memory::MemoryTracker;
 use ilmenite_error::{Error, Result};
-use ilmenite_executor::{LONG_BYTES, ResultSink, SessionStatus, SpillDir, compute_detached};
+use ilmenite_executor::{LONG_BYTES, ResultSink, SessionChange, SessionStatus, SpillDir, compute_detached};
 use ilmenite_expr::{Coercibility, SqlMode};
 use ilmenite_infoschema::default_text;
 use ilmenite_parser::{Statement, Statements, Template};
@@ -238,6 +238,11 @@ impl Session {
             autocommit: self.ctx.vars.autocommit,
             no_backslash_escapes: self.ctx.vars.sql_mode.has(SqlMode::NO_BACKSLASH_ESCAPES),
         }
+    }
+
+    /// Returns the changes of the session's state that the next OK packet reports.
+    pub fn take_changes(&mut self) -> Vec<SessionChange> {
+        self.ctx.take_changes()
     }
 
     /// Returns the character set in which the client sends text.

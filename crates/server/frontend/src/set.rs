@@ -471,6 +471,7 @@ async fn apply(ctx: &mut SessionContext, change: PendingAssignment) -> Result<()
                 ctx.txn.commit_open().await?;
             }
             ctx.txn.forget_next_of(name);
+            ctx.unreported.note_variable(at);
             ctx.vars.set(at, text);
         }
         PendingAssignment::Global { at, text } => set_global(ctx, at, Some(&text)).await?,

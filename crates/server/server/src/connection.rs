@@ -218,7 +218,7 @@ impl Connection {
 
     /// Sends the OK packet that completes a login.
     pub(crate) async fn confirm_login(&mut self) -> std::io::Result<()> {
-        self.put_ok(&OkInfo::default());
+        self.put_ok();
         self.io.flush().await
     }
 
@@ -239,7 +239,7 @@ impl Connection {
                 self.prepared.clear();
                 return Ok(Some(CommandLoopExit::ChangeUser(payload)));
             }
-            command::PING => self.put_ok(&OkInfo::default()),
+            command::PING => self.put_ok(),
             command::QUERY => self.run_text(without_terminator(&payload)).await?,
             command::INIT_DB => {
                 let name = self.text(&payload);
@@ -295,7 +295,7 @@ impl Connection {
                     Some(prepared) => {
                         prepared.reset();
                         prepared.cursor = None;
-                        self.put_ok(&OkInfo::default());
+                        self.put_ok();
                     }
                     None => self.put_err(&Error::unknown_statement_handler(id, "mysqld_stmt_reset")),
                 },
@@ -593,7 +593,7 @@ impl Connection {
 
     fn put_result(&mut self, result: Result<(), Error>) {
         match result {
-            Ok(()) => self.put_ok(&OkInfo::default()),
+            Ok(()) => self.put_ok(),
             Err(e) => self.put_err(&e),
         }
     }
@@ -603,12 +603,14 @@ impl Connection {
         self.io.put(|out| put_column(out, column, collation));
     }
 
-    fn put_ok(&mut self, info: &OkInfo) {
+    fn put_ok(&mut self) {
         let info = OkInfo {
             session: self.session.status(),
-            ..info.clone()
+            changes: self.session.take_changes(),
+            ..Default::default()
         };
-        self.io.put(|out| put_ok(out, &info));
+        let capabilities = self.capabilities;
+        self.io.put(|out| put_ok(out, capabilities, &info));
     }
 
     fn put_end(&mut self, of_cursor: StatusFlags) {

@@ -37,6 +37,7 @@ pub(crate) fn capabilities(tls: bool) -> CapabilityFlags {
         | CapabilityFlags::CLIENT_CONNECT_ATTRS
         | CapabilityFlags::CLIENT_PLUGIN_AUTH_LENENC_CLIENT_DATA
         | CapabilityFlags::CLIENT_CAN_HANDLE_EXPIRED_PASSWORDS
+        | CapabilityFlags::CLIENT_SESSION_TRACK
         | CapabilityFlags::CLIENT_DEPRECATE_EOF;
     if tls {
         flags |= CapabilityFlags::CLIENT_SSL;

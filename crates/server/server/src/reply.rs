@@ -1,9 +1,9 @@
 //! Encodes the responses other than result sets: OK, EOF and ERR packets.
 
 use ilmenite_error::Error;
-use ilmenite_executor::OkInfo;
+use ilmenite_executor::{OkInfo, SessionChange};
 use ilmenite_types::Charset;
-use mysql_common::constants::{CapabilityFlags, StatusFlags};
+use mysql_common::constants::{CapabilityFlags, SessionStateType, StatusFlags};
 
 use crate::packet::{put_lenenc_bytes, put_lenenc_int};
 
@@ -23,24 +23,55 @@ fn status_flags(info: &OkInfo, mut flags: StatusFlags) -> u16 {
 /// `flags` holds the status flags of a cursor or of a procedure's OUT parameters.
 pub(crate) fn put_end(out: &mut Vec<u8>, capabilities: CapabilityFlags, info: &OkInfo, flags: StatusFlags) {
     match capabilities.contains(CapabilityFlags::CLIENT_DEPRECATE_EOF) {
-        true => put_ok_with(out, 0xfe, info, flags),
+        true => put_ok_with(out, 0xfe, info, flags, &[]),
         false => put_eof(out, info, flags),
     }
 }
 
-pub(crate) fn put_ok(out: &mut Vec<u8>, info: &OkInfo) {
-    put_ok_with(out, 0, info, StatusFlags::empty());
+pub(crate) fn put_ok(out: &mut Vec<u8>, capabilities: CapabilityFlags, info: &OkInfo) {
+    let changes = match capabilities.contains(CapabilityFlags::CLIENT_SESSION_TRACK) {
+        true => &info.changes[..],
+        false => &[],
+    };
+    put_ok_with(out, 0, info, StatusFlags::empty(), changes);
 }
 
-fn put_ok_with(out: &mut Vec<u8>, header: u8, info: &OkInfo, flags: StatusFlags) {
+fn put_ok_with(
+    out: &mut Vec<u8>,
+    header: u8,
+    info: &OkInfo,
+    mut flags: StatusFlags,
+    changes: &[SessionChange],
+) {
+    flags.set(StatusFlags::SERVER_SESSION_STATE_CHANGED, !changes.is_empty());
     out.push(header);
     put_lenenc_int(out, info.affected_rows);
     put_lenenc_int(out, info.last_insert_id);
     out.extend_from_slice(&status_flags(info, flags).to_le_bytes());
     out.extend_from_slice(&info.warnings.to_le_bytes());
-    if !info.info.is_empty() {
+    if !info.info.is_empty() || !changes.is_empty() {
         put_lenenc_bytes(out, info.info.as_bytes());
     }
+    if !changes.is_empty() {
+        let mut state = Vec::new();
+        changes.iter().for_each(|change| put_change(&mut state, change));
+        put_lenenc_bytes(out, &state);
+    }
+}
+
+fn put_change(out: &mut Vec<u8>, change: &SessionChange) {
+    let (kind, texts): (_, &[&str]) = match change {
+        SessionChange::Variable { name, value } => {
+            (SessionStateType::SESSION_TRACK_SYSTEM_VARIABLES, &[name, value])
+        }
+        SessionChange::Schema(name) => (SessionStateType::SESSION_TRACK_SCHEMA, &[name]),
+    };
+    let mut data = Vec::new();
+    texts
+        .iter()
+        .for_each(|text| put_lenenc_bytes(&mut data, text.as_bytes()));
+    out.push(kind as u8);
+    put_lenenc_bytes(out, &data);
 }
 
 pub(crate) fn put_eof(out: &mut Vec<u8>, info: &OkInfo, flags: StatusFlags) {

@@ -175,7 +175,8 @@ impl ResultSink for Sink<'_> {
     async fn finish(&mut self, info: OkInfo) -> Result<()> {
         if self.sent.columns.is_empty() {
             self.of_procedure = StatusFlags::empty();
-            self.io.put(|out| put_ok(out, &info));
+            let capabilities = self.capabilities;
+            self.io.put(|out| put_ok(out, capabilities, &info));
         } else {
             let (capabilities, mut flags) = (self.capabilities, self.of_procedure);
             if let Some(cursor) = &mut self.cursor {

@@ -76,7 +76,7 @@ pub use load::{
 pub use profile::{OperatorStatistics, Profile};
 pub use progress::Progress;
 pub use query::{SentRowCounts, send};
-pub use result::{OkInfo, ProcedureResult, ResultSink, Row, SessionStatus, StatementOutcome};
+pub use result::{OkInfo, ProcedureResult, ResultSink, Row, SessionChange, SessionStatus, StatementOutcome};
 pub use retry::Retries;
 pub use runtime::{ReadView, SubqueryRows};
 pub use shared_transaction::{ProgramHost, SharedTransaction, TriggerCall, TxnHandle};

@@ -30,6 +30,18 @@ pub struct OkInfo {
     pub session: SessionStatus,
     /// Whether another result of the same request follows.
     pub more_results: bool,
+    pub changes: Vec<SessionChange>,
+}
+
+/// A change of the session's state, for a client that tracks it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SessionChange {
+    Variable {
+        name: &'static str,
+        value: Arc<str>,
+    },
+    /// The new current database, which is empty if there is none.
+    Schema(String),
 }
 
 /// The outcome of a statement, from which the session builds the final OK packet.

@@ -25,6 +25,7 @@ use crate::sequences::SessionSequences;
 use crate::summary::recorder::DigestedPlan;
 use crate::table_locks::held::TableLocks;
 use crate::temporary_tables::TemporaryTables;
+use crate::tracking::UnreportedChanges;
 use crate::txn::SessionTxn;
 
 /// The per-connection state that statements can use. Each session owns one.
@@ -36,6 +37,7 @@ pub struct SessionContext {
     pub host: String,
     pub database: Option<String>,
     pub vars: SessionVars,
+    pub unreported: UnreportedChanges,
     /// The open transaction, if any, and the table definitions that it has pinned with metadata locks.
     pub txn: SessionTxn,
     pub warnings: Warnings,
@@ -123,6 +125,7 @@ impl SessionContext {
             host,
             database: None,
             vars,
+            unreported: UnreportedChanges::default(),
             txn,
             warnings: Warnings::default(),
             last_insert_id: 0,
@@ -199,6 +202,7 @@ impl SessionContext {
     /// Resets the session state to that of a new connection. The transaction must already have ended.
     pub fn reset(&mut self) {
         self.vars = SessionVars::new(&self.engine.globals);
+        self.unreported = UnreportedChanges::default();
         self.user_vars.clear();
         self.program_state = ProgramState::default();
         self.sequences.forget();
@@ -226,6 +230,7 @@ impl SessionContext {
             return Err(Error::db_access_denied(&self.user, &self.host, &found));
         }
         self.database = Some(found);
+        self.unreported.note_schema();
         Ok(())
     }
 

@@ -6,7 +6,7 @@
 //!
 //! - `context`: [`SessionContext`], which every statement receives. `computed_variables` reads the system
 //!   variables that are derived from it, and `statement_variables` presents variables to expressions.
-//!   `lex_mode` derives the parser's settings.
+//!   `lex_mode` derives the parser's settings, and `tracking` reports changes to the client.
 //! - [`program_state`] holds the variables of the running stored programs, and `security_context` switches to
 //!   their definers.
 //! - `gtid_variables` reads the variables that come from the store, and `dump` tracks binary log dumps.
@@ -85,6 +85,7 @@ pub mod summary;
 pub mod table_locks;
 mod table_stats_cache;
 pub mod temporary_tables;
+mod tracking;
 pub mod txn;
 mod user_locks;
 mod version;

@@ -390,14 +390,13 @@ pub(crate) const VARIABLES: &[VarDef] = &[
         "OFF",
     )
     .no_effect(),
-    both("session_track_schema", Bool, "ON").no_effect(),
+    both("session_track_schema", Bool, "ON"),
     both("session_track_state_change", Bool, "OFF").no_effect(),
     both(
         "session_track_system_variables",
         Text,
         "time_zone,autocommit,character_set_client,character_set_results,character_set_connection",
-    )
-    .no_effect(),
+    ),
     both(
         "session_track_transaction_info",
         Enum(&["OFF", "STATE", "CHARACTERISTICS"]),

@@ -277,6 +277,48 @@ async fn status_flags_report_no_backslash_escapes() {
     }
 }
 
+/// Node's mysql2 learns from these reports in which character set it must encode statements.
+#[tokio::test(flavor = "multi_thread")]
+async fn ok_packets_report_session_changes_to_a_client_that_tracks_them() {
+    const CLIENT_SESSION_TRACK: u32 = 1 << 23;
+    let server = Server::start().await;
+    let (mut tracking, _) = RawMysqlClient::log_in(server.address(), "root", CLIENT_SESSION_TRACK).await;
+    let mut other = RawMysqlClient::logged_in(server.address()).await;
+    let cases: [(&str, &[u8]); 7] = [
+        (
+            "SET character_set_client = latin1",
+            b"\0\x1e\0\x1c\x14character_set_client\x06latin1",
+        ),
+        ("DO 1", b""),
+        (
+            "SET autocommit = 1, sql_notes = 0",
+            b"\0\x10\0\x0e\x0aautocommit\x02ON",
+        ),
+        ("USE test", b"\0\x07\x01\x05\x04test"),
+        (
+            "SET session_track_system_variables = 'sql_notes', session_track_schema = OFF",
+            b"",
+        ),
+        (
+            "SET autocommit = 1, sql_notes = 0",
+            b"\0\x10\0\x0e\x09sql_notes\x03OFF",
+        ),
+        ("USE test", b""),
+    ];
+    for (text, state) in cases {
+        for (raw, state) in [(&mut tracking, state), (&mut other, &[][..])] {
+            raw.send(0, &[&[3], text.as_bytes()].concat()).await;
+            let (_, ok) = raw.read().await.expect("an answer");
+            let is_changed = ok[4] & 0x40 != 0;
+            assert_eq!(
+                (ok[0], is_changed, &ok[7..]),
+                (0, !state.is_empty(), state),
+                "{text}"
+            );
+        }
+    }
+}
+
 /// Guards against `require_secure_transport` being ignored.
 #[tokio::test(flavor = "multi_thread")]
 async fn require_secure_transport_is_enforced() {

@@ -105,6 +105,7 @@ pub(crate) async fn run(
             .is_some_and(|current| current.eq_ignore_ascii_case(name))
     {
         ctx.database = None;
+        ctx.unreported.note_schema();
     }
     Ok(done(ctx, ddl))
 }
