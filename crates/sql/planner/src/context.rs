@@ -8,14 +8,12 @@ use ilmenite_catalog::{IndexInfo, RoutineInfo, RoutineKind};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{BuildOptions, EvalContext, ParameterTypes, UserVariable};
 use ilmenite_plan::{
-    LockMode, Privilege, PrivilegeChecker, PrivilegeExtent, ProbedRange, ResolvedTable, UsedVariables,
-    VirtualTable, WildcardExpansion,
+    LockMode, Optimization, OptimizerSwitches, Privilege, PrivilegeChecker, PrivilegeExtent, ProbedRange,
+    ResolvedTable, UsedVariables, VirtualTable, WildcardExpansion,
 };
 use ilmenite_store::Timestamp;
 use ilmenite_types::FieldType;
 use std::sync::atomic::Ordering;
-
-use crate::optimizer_switch::{Optimization, OptimizerSwitches};
 
 /// The planner's view of a session, including the privileges of the session's user.
 pub trait PlanContext: PrivilegeChecker {

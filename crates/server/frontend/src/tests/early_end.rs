@@ -49,6 +49,28 @@ async fn limit_reads_about_what_it_returns() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn limit_reads_only_the_first_rows_of_each_partition() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    numbers(s).await;
+    ok(
+        s,
+        "CREATE TABLE p (id INT PRIMARY KEY, k INT, v INT, KEY (k)) PARTITION BY HASH (id) PARTITIONS 4",
+    )
+    .await;
+    ok(s, "INSERT INTO p SELECT n, -n, n FROM numbers").await;
+    for rest in [
+        "ORDER BY id DESC LIMIT 5",
+        "WHERE k < -7 ORDER BY k DESC LIMIT 3, 9",
+    ] {
+        let sql = format!("SELECT v + 1 FROM p {rest}");
+        let expected = rows(s, &sql.replace(" BY ", " BY 0 + ")).await;
+        assert_eq!(rows(s, &sql).await, expected, "{sql}");
+        assert_reads_few(s, &sql, 100).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lists_read_only_their_rows() {
     let node = Node::open().await;
     let s = &mut node.session();

@@ -100,10 +100,11 @@ impl TableScanCursor {
             && scan.filter.is_empty()
             && scan.index_filter.is_empty()
             && matches!(scan.path, AccessPath::Table { .. });
+        let per_range = scan.limit_per_range.filter(|_| scan.returns_every_entry());
         let options = ScanOptions {
             reverse: scan.reverse,
             key_only,
-            limit: usize::try_from(remaining).unwrap_or(usize::MAX),
+            limit: usize::try_from(per_range.unwrap_or(remaining)).unwrap_or(usize::MAX),
             batch_bytes: if scan.scan_rows < 200.0 || scan.limit.is_some_and(|limit| limit < 200) {
                 SMALL_BATCH_BYTES
             } else {
@@ -114,7 +115,7 @@ impl TableScanCursor {
         let is_decided_early = access.wanted == 1 && scan.scan_rows > (4 * FIRST_MATCH_BATCH) as f64;
         let first_batch = (scan.forecast.early_end.map(|end| end.first_batch))
             .or(is_decided_early.then_some(FIRST_MATCH_BATCH))
-            .filter(|_| scan.limit.is_none() && scan.skip.is_none());
+            .filter(|_| scan.limit.or(per_range).is_none() && scan.skip.is_none());
         TableScanCursor {
             small_batches: first_batch.map(|size| SmallBatches {
                 first: size,

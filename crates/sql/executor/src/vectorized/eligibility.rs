@@ -102,6 +102,6 @@ fn is_read_plainly(scan: &TableScan) -> bool {
         && scan.fulltext.is_none()
         && !scan.reverse
         && scan.skip.is_none()
-        && scan.limit.is_none()
+        && scan.limit.or(scan.limit_per_range).is_none()
         && scan.readers.extension.is_empty()
 }

@@ -50,7 +50,7 @@ pub struct TableScan {
     pub keep_order: bool,
     /// The number of rows after which the scan can stop, if a LIMIT has been pushed down.
     pub limit: Option<u64>,
-    /// The number of rows after which a locking scan can leave each key range. It is set if a LIMIT needs a sort
+    /// The number of rows after which the scan can leave each key range. It is set if a LIMIT needs a sort
     /// only because the rows come from several partitions.
     pub limit_per_range: Option<u64>,
     pub skip: Option<SkipScanSpec>,
@@ -108,6 +108,16 @@ pub struct SkipScanSpec {
 }
 
 impl TableScan {
+    /// Returns whether each entry in the key ranges gives one row, so that a LIMIT can count entries.
+    pub fn returns_every_entry(&self) -> bool {
+        let selects = self
+            .readers
+            .entries
+            .as_ref()
+            .is_some_and(|entries| entries.selects());
+        self.filter.is_empty() && self.index_filter.is_empty() && !selects
+    }
+
     pub(super) fn exprs(&self) -> Vec<&Expr> {
         let filters = self.filter.iter().chain(&self.index_filter);
         let searches = self.searches().iter().map(|search| &search.text);

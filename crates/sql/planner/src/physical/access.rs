@@ -20,8 +20,8 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op};
 use ilmenite_plan::expr_analysis::walk;
 use ilmenite_plan::{
-    AccessPath, Candidate, ColumnBound, EntryReader, FulltextScan, PartitionedScan, ProbedRange,
-    ResolvedTable, ScanDecoders, ScanForecast, SearchDriver, Slot, TableScan,
+    AccessPath, Candidate, ColumnBound, EntryReader, FulltextScan, Optimization, PartitionedScan,
+    ProbedRange, ResolvedTable, ScanDecoders, ScanForecast, SearchDriver, Slot, TableScan,
 };
 use ilmenite_table::Partitioner;
 
@@ -31,7 +31,6 @@ use super::{Planner, cost};
 use crate::condition::has_op;
 use crate::logical::block::QueryBlock;
 use crate::logical::source::Source;
-use crate::optimizer_switch::Optimization;
 use key::{AccessKey, KeyColumn, handle_slots, order_given};
 use key_bounds::KeyPredicateMatch;
 
@@ -94,7 +93,7 @@ pub(crate) struct CostedAccessPath {
     pub reverse: bool,
     /// Whether the path returns rows in the requested order.
     pub ordered: bool,
-    /// Whether a locking scan with a LIMIT returns the rows of each partition in the requested order.
+    /// Whether the scan returns the rows of each partition in the requested order, and can end each at the LIMIT.
     pub ordered_by_partition: bool,
     pub cost: f64,
     /// The access paths that were compared, including this path. Empty unless `PlanMode::weighs` is set.
@@ -378,7 +377,8 @@ impl<'a> AccessPathSelector<'a> {
         let handles = point && key.index.is_none() && bounds.iter().all(ColumnBound::is_surely_numbers);
         let order = self.request.order;
         let is_locked = self.source.lock.is_some() || self.source.raw_slot.is_some();
-        let ordered_by_partition = ordered && is_locked && self.request.limit.is_some();
+        let counts_entries = residual.is_empty() && !self.request.about && !self.planner.may_lose_rows;
+        let ordered_by_partition = ordered && (is_locked || counts_entries) && self.request.limit.is_some();
         let ordered = ordered && in_pieces.is_none_or(|scan| scan.keeps(order, handles, reverse));
         // A point lookup fetches the row directly from its index entry, so it has no separate index filter.
         let (index_filter, filter) = if key.index.is_some() && !covering && !point {
@@ -404,15 +404,14 @@ impl<'a> AccessPathSelector<'a> {
         };
         let wanted_satisfied = self.request.order.is_empty() || ordered;
         let by_index = self.left_of(&index_filter);
-        // The predicates that prune partitions are also among the filters. Divide the filters' selectivity by
-        // the fraction of the table that remains after pruning, so that those predicates are not counted
-        // twice.
-        let mut left = (by_index * self.left_of(&filter) / part_read).min(1.0);
-        let mut left_by_index = by_index.max(left);
-        if !point && let Some(rows) = self.rows_left() {
-            left = (rows / scan_rows).min(1.0);
-            left_by_index = left_by_index.max(left);
-        }
+        let left = match (!point).then(|| self.rows_left()).flatten() {
+            Some(rows) => (rows / scan_rows).min(1.0),
+            // The predicates that prune partitions are also among the filters. Divide the filters' selectivity by
+            // the fraction of the table that remains after pruning, so that those predicates are not counted
+            // twice.
+            None => (by_index * self.left_of(&filter) / part_read).min(1.0),
+        };
+        let left_by_index = by_index.max(left);
         let conditions = |filter: Vec<(&Expr, bool)>| {
             filter
                 .into_iter()

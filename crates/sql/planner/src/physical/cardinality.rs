@@ -45,12 +45,14 @@ impl<'a> SelectivityEstimator<'a> {
         let conditions: Vec<&Expr> = conditions.into_iter().collect();
         let apart = self.left_if_independent(&conditions);
         let mut slots = Vec::new();
+        let is_outdated = (self.env.probed.iter()).any(|probe| probe.table == self.table.info.id);
         if conditions.len() < 2
+            || is_outdated
             || !conditions
                 .iter()
                 .all(|condition| self.reads_only(condition, &mut slots))
             || slots.len() < 2
-            || self.is_few(&conditions)
+            || !self.is_worth_sampling(&conditions)
         {
             return apart;
         }
@@ -64,14 +66,18 @@ impl<'a> SelectivityEstimator<'a> {
         together.filter(is_telling).unwrap_or(apart)
     }
 
-    /// Returns whether one of the predicates matches fewer table rows than the statistics' row sample
-    /// contains. Reading those rows at execution time then costs less than evaluating the predicates on the
-    /// sample at planning time.
-    fn is_few(&self, conditions: &[&Expr]) -> bool {
-        let kept = self.statistics.kept.len() as f64;
-        conditions
-            .iter()
-            .any(|condition| self.told([*condition]).0 * self.table.rows < kept)
+    /// Returns whether to look for a correlation between the predicates, of which two must reject rows. If one matches
+    /// fewer table rows than the sample has, reading them costs less than evaluating the sample.
+    fn is_worth_sampling(&self, conditions: &[&Expr]) -> bool {
+        let (kept, mut rejecting) = (self.statistics.kept.len() as f64, 0);
+        for condition in conditions {
+            let (part, others) = self.told([*condition]);
+            if part * self.table.rows < kept {
+                return false;
+            }
+            rejecting += usize::from(part < 0.99 || !others.is_empty());
+        }
+        rejecting > 1
     }
 
     fn left_if_independent(&self, conditions: &[&Expr]) -> f64 {

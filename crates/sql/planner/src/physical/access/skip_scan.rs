@@ -7,13 +7,14 @@ use ilmenite_catalog::{ColumnId, IndexInfo, TableInfo};
 use ilmenite_error::Result;
 use ilmenite_expr::{AggregateKind, Expr, Op};
 use ilmenite_plan::expr_analysis::is_fixed;
-use ilmenite_plan::{AccessPath, ColumnBound, EvalRequirements, Interval, Node, NodeKind, SkipScanSpec};
+use ilmenite_plan::{
+    AccessPath, ColumnBound, EvalRequirements, Interval, Node, NodeKind, Optimization, SkipScanSpec,
+};
 
 use super::AccessRequest;
 use super::key::AccessKey;
 use crate::condition::keeps_groups;
 use crate::condition::range_analysis::match_condition;
-use crate::optimizer_switch::Optimization;
 use crate::physical::node_builders::one_after_another;
 use crate::physical::{Planner, cost};
 

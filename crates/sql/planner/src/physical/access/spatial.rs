@@ -3,10 +3,9 @@
 use ilmenite_catalog::IndexInfo;
 use ilmenite_error::Error;
 use ilmenite_expr::{Expr, SpatialSearch};
-use ilmenite_plan::{ColumnBound, Interval};
+use ilmenite_plan::{ColumnBound, Interval, Optimization};
 
 use super::{AccessPathSelector, KeyPredicateMatch};
-use crate::optimizer_switch::Optimization;
 
 impl AccessPathSelector<'_> {
     /// As in MySQL, the column must have an SRID attribute. Rows of other systems would otherwise be skipped,

@@ -10,7 +10,7 @@
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Expr, Op};
 use ilmenite_plan::expr_analysis::is_fixed;
-use ilmenite_plan::{ColumnBound, Node, ResolvedTable, Slot};
+use ilmenite_plan::{ColumnBound, Node, ResolvedTable, Slot, work};
 use ilmenite_types::{FieldType, TypeCode};
 
 use super::unit::JoinUnit;
@@ -21,7 +21,6 @@ use crate::logical::source::SourceKind;
 use crate::physical::access::AccessRequest;
 use crate::physical::unique_keys::values_of_key;
 use crate::physical::{Planner, cost};
-use crate::safety_limits::work;
 
 /// The largest estimate. Nested joins multiply their estimates, and infinite costs cannot be compared.
 const MAX_ESTIMATE: f64 = 1e100;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{CmpOp, Expr, Op};
 use ilmenite_plan::expr_analysis::is_fixed;
-use ilmenite_plan::{DerivedScan, EntryReader, Node, NodeKind, Slot, VirtualScan, VirtualTable};
+use ilmenite_plan::{DerivedScan, Node, NodeKind, Slot, VirtualScan, VirtualTable};
 
 use super::index_join::index_merge;
 use super::unit::FromPlan;
@@ -95,10 +95,8 @@ impl Planner<'_> {
         if let Some(notes) = &mut scan.notes {
             notes.provides_order = ordered && !request.order.is_empty();
         }
-        let selects = scan.readers.entries.as_ref().is_some_and(EntryReader::selects);
-        let exact = scan.filter.is_empty() && scan.index_filter.is_empty() && !selects;
         if !request.about && !self.may_lose_rows {
-            scan.limit = request.limit.filter(|_| ordered && exact);
+            scan.limit = request.limit.filter(|_| ordered && scan.returns_every_entry());
             scan.limit_per_range = request.limit.filter(|_| ordered_by_partition && !ordered);
         }
         let rows = scan.limit.map_or(rows, |limit| rows.min(limit as f64));

@@ -4,11 +4,12 @@
 
 use ilmenite_error::Result;
 use ilmenite_expr::{Expr, Op, SubqueryId, SubqueryUse};
-use ilmenite_plan::{CorrelationKey, Node, NodeKind, QueryPlan, SubqueryPlan, SubqueryResultMode};
+use ilmenite_plan::{
+    CorrelationKey, Node, NodeKind, Optimization, QueryPlan, SubqueryPlan, SubqueryResultMode,
+};
 
 use crate::condition::has_subquery;
 use crate::logical::source::SourceKind;
-use crate::optimizer_switch::Optimization;
 use crate::physical::access::AccessRequest;
 use crate::physical::{Planner, cost};
 

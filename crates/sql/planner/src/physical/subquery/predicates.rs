@@ -3,7 +3,7 @@
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op, SubqueryUse};
-use ilmenite_plan::{EvalRequirements, Node, NodeKind, SemiJoin, SubqueryPlan};
+use ilmenite_plan::{EvalRequirements, Node, NodeKind, SemiJoin, SubqueryPlan, work};
 
 use crate::condition::has_subquery;
 use crate::logical::join_tree::FromTree;
@@ -11,7 +11,6 @@ use crate::physical::access::AccessRequest;
 use crate::physical::join::unit::JoinUnit;
 use crate::physical::node_builders::filter;
 use crate::physical::{Planner, cost};
-use crate::safety_limits::work;
 
 impl Planner<'_> {
     /// Returns whether the predicate is expensive enough to defer until the row count has been reduced. An
