@@ -32,7 +32,7 @@ impl Rewrite {
                         .map(|name| format!("{}|", &name[1])),
                 );
                 // The type of a derived table's column is unknown, so it may be the wanted one.
-                pattern = format!(r"{before}(?:\b[a-z0-9]+\.(?:{names}x[0-9])\b){after}");
+                pattern = format!(r"{before}(?:\b(?:[a-z0-9]+\.)?(?:{names}[a-z0-9]+\.x[0-9])\b){after}");
             }
             Ok((regex(&pattern)?, replacement.trim_start()))
         };

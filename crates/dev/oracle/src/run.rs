@@ -353,6 +353,15 @@ impl Findings {
             if let Some(cause) = cause {
                 return Ok(Explanation::Cause(cause));
             }
+            if found.one_sided_error().is_some() {
+                // A server need not convert an operand that it compares with NULL.
+                stand.fresh(&case.setup).await;
+                stand.replace_nulls().await;
+                if evaluation_order::explains(stand, &case, &found).await {
+                    return Ok(Explanation::Cause(EVALUATION_ORDER));
+                }
+                stand.fresh(&case.setup).await;
+            }
             if needs_one_row(&case, &found) {
                 break;
             }

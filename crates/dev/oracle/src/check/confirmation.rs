@@ -6,6 +6,9 @@ use crate::compare::{ComparisonMode, is_repeated};
 use crate::rewrite::Rewrite;
 use crate::tree::Style;
 
+const NULLABLE_COLUMNS: &str = "SELECT table_name, column_name FROM information_schema.columns \
+    WHERE table_schema = DATABASE() AND table_name LIKE 't%' AND is_nullable = 'YES'";
+
 impl CaseRunner {
     /// Returns whether the servers agree in this runner's style, and Ilmenite repeats its answer in `found`.
     /// An answer that is not repeated may have depended on stale state in a cache or in the store.
@@ -48,6 +51,25 @@ impl CaseRunner {
         self.rewrite = Rewrite::default();
         self.made = self.made.take().filter(|_| keeps_objects);
         is_confirmed
+    }
+
+    /// Replaces the NULLs in all tables with values, on every server.
+    pub(crate) async fn replace_nulls(&mut self) {
+        let columns = self
+            .ours
+            .run(NULLABLE_COLUMNS)
+            .await
+            .into_rows()
+            .unwrap_or_default();
+        for row in columns {
+            let [Some(table), Some(column)] = &row[..] else {
+                continue;
+            };
+            let update = format!("UPDATE IGNORE {table} SET {column} = '101' WHERE {column} IS NULL");
+            for client in std::iter::once(&mut self.ours).chain(&mut self.peers) {
+                client.run(&update).await;
+            }
+        }
     }
 
     /// Returns the names of Ilmenite's tables that have no rows.
