@@ -187,7 +187,8 @@ impl<'a> SelectivityEstimator<'a> {
     /// so, adds the slots that it reads to `slots`.
     fn reads_only(&self, condition: &Expr, slots: &mut Vec<Slot>) -> bool {
         // Without hashing, a long OR costs too much to evaluate on the sample.
-        let mut only = !(condition.is_long_list() && matches!(condition.op, Op::Or))
+        let is_long_or = condition.is_long_list() && matches!(condition.op, Op::Or);
+        let mut only = !is_long_or
             && !is_volatile(condition)
             && !condition.has_outer()
             && !condition.may_wait()
