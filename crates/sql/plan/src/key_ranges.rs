@@ -162,6 +162,29 @@ impl KeyBuilder {
         Ok(spans.into_iter().map(|span| whole(group, span)).collect())
     }
 
+    /// Returns a test of whether a key is within `bounds`, if they restrict each column to single values.
+    pub(crate) fn matcher(
+        &self,
+        bounds: &[ColumnBound],
+        row: &[Datum],
+        ctx: &EvalContext,
+    ) -> Result<Option<impl Fn(&[u8]) -> bool + use<>>> {
+        let spans = |(bound, column)| self.spans(bound, column, row, ctx);
+        let columns: Vec<Vec<Span>> = bounds
+            .iter()
+            .zip(&self.columns)
+            .map(spans)
+            .collect::<Result<_>>()?;
+        let (are_points, prefix) = (columns.iter().flatten().all(|span| span.point), self.prefix.len());
+        Ok(are_points.then_some(move |key: &[u8]| {
+            let rest = columns.iter().try_fold(&key[prefix..], |rest, values| {
+                let below = values.partition_point(|value| value.start[..] <= *rest);
+                rest.strip_prefix(&values[..below].last()?.start[..])
+            });
+            rest.is_some()
+        }))
+    }
+
     /// Returns the range that covers the whole table or index.
     pub fn everything(&self) -> BytesRange {
         BytesRange {

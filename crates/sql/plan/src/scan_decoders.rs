@@ -111,15 +111,18 @@ impl ScanDecoders {
         let Ok(of_branches) = of_branches else {
             return self.keys.ranges(bounds, row, eval);
         };
-        // A list of keys implies `bounds`, whose own ranges would combine the values of all keys.
-        let are_keys = self.bound_subqueries.is_empty()
-            && self
-                .branches
-                .iter()
-                .all(|branch| branch.len() == self.branches[0].len().max(bounds.len()))
-            && of_branches.iter().flatten().all(|range| range.point);
-        if are_keys {
-            let mut keys = Vec::from_iter(of_branches.into_iter().flatten());
+        // For a list of keys, the ranges of `bounds` would combine the values of all keys.
+        let columns = self.branches[0].len().max(bounds.len());
+        if self.branches.iter().all(|branch| branch.len() == columns)
+            && of_branches.iter().flatten().all(|range| range.point)
+            && let Some(is_within) = self.keys.matcher(bounds, row, eval)?
+        {
+            let mut keys = Vec::from_iter(
+                of_branches
+                    .into_iter()
+                    .flatten()
+                    .filter(|key| is_within(&key.start)),
+            );
             keys.sort_unstable_by(|a, b| a.start.cmp(&b.start));
             keys.dedup();
             return Ok(keys);
