@@ -266,7 +266,13 @@ impl Follower<'_> {
 fn loadable(mut table: TableInfo) -> TableInfo {
     (table.foreign_keys, table.checks, table.triggers) = Default::default();
     for column in &mut table.columns {
-        if let Some(value) = column.origin_default.take().filter(|_| !is_numbered(column)) {
+        // What the source gives a new NOT NULL vector or geometry is unknown, so the copy must fail on its first row.
+        let is_known = column.field_type.has_implicit_default() || column.default.is_some();
+        if let Some(value) = column
+            .origin_default
+            .take()
+            .filter(|_| is_known && !is_numbered(column))
+        {
             (column.default, column.default_is_expr) = (Some(value), false);
             column.field_type.flags.set(FieldFlags::NO_DEFAULT_VALUE, false);
         }
