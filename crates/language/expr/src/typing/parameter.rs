@@ -171,7 +171,12 @@ fn exact_choice(x: &Expr) -> Option<Expr> {
 /// Gives the parameters of `x` the type of `other`, if that is exact in numeric context.
 pub(super) fn derive_exact(x: &mut Expr, other: &Expr) {
     if number_kind(&other.ty) != NumberKind::Real && !types::is_null_type(&other.ty) {
-        derive(x, &other.ty);
+        // In numeric context, a date or a time is a number too.
+        let number = is_temporal(&other.ty).then(|| match number_kind(&other.ty) {
+            NumberKind::Int => types::int(20),
+            _ => types::decimal(20, 6),
+        });
+        derive(x, number.as_ref().unwrap_or(&other.ty));
         if let Some(exact) = exact_choice(x) {
             *x = exact;
         }
