@@ -242,7 +242,9 @@ impl Session {
 
     /// Returns the changes of the session's state that the next OK packet reports.
     pub fn take_changes(&mut self) -> Vec<SessionChange> {
-        self.ctx.take_changes()
+        let ctx = &mut self.ctx;
+        ctx.unreported
+            .take(&ctx.vars, &ctx.engine.globals, ctx.database.as_deref())
     }
 
     /// Returns the character set in which the client sends text.

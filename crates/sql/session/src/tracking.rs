@@ -2,9 +2,7 @@
 //! set, the current database and other settings that the application changes with SQL.
 
 use ilmenite_executor::SessionChange;
-use ilmenite_vars::{Scope, VARIABLES};
-
-use crate::context::SessionContext;
+use ilmenite_vars::{Globals, Scope, SessionVars, VARIABLES};
 
 /// What has been assigned since the last report, even if to the value that it had.
 #[derive(Debug, Default)]
@@ -24,17 +22,20 @@ impl UnreportedChanges {
     pub fn note_schema(&mut self) {
         self.schema = true;
     }
-}
 
-impl SessionContext {
     /// Returns the unreported changes that `session_track_system_variables` and `session_track_schema` select, and
     /// forgets all of them.
-    pub fn take_changes(&mut self) -> Vec<SessionChange> {
-        let UnreportedChanges { variables, schema } = std::mem::take(&mut self.unreported);
+    pub fn take(
+        &mut self,
+        vars: &SessionVars,
+        globals: &Globals,
+        database: Option<&str>,
+    ) -> Vec<SessionChange> {
+        let UnreportedChanges { variables, schema } = std::mem::take(self);
         if variables.is_empty() && !schema {
             return Vec::new();
         }
-        let value_of = |name| self.vars.get(&self.engine.globals, name, Scope::Any).ok();
+        let value_of = |name| vars.get(globals, name, Scope::Any).ok();
         let tracked = value_of("session_track_system_variables").unwrap_or_default();
         let mut changes = Vec::new();
         for at in variables {
@@ -52,7 +53,7 @@ impl SessionContext {
         }
         changes.dedup();
         if schema && value_of("session_track_schema").as_deref() == Some("ON") {
-            changes.push(SessionChange::Schema(self.database.clone().unwrap_or_default()));
+            changes.push(SessionChange::Schema(database.unwrap_or_default().to_owned()));
         }
         changes
     }
