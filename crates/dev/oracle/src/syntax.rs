@@ -194,6 +194,12 @@ impl SyntaxRun {
         {
             return Ok(reason);
         }
+        if difference.error_offset.is_some()
+            && difference.kind.starts_with("only MySQL")
+            && self.comparison.warns_of_syntax(&statement.sql()).await
+        {
+            return Ok("Syntax that released versions accepted runs with MySQL's error as a warning.");
+        }
         let (statement, difference) = self.minimize(statement, difference).await;
         let sql = statement.sql();
         self.mysql.revive().await?;

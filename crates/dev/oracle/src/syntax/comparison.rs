@@ -125,6 +125,18 @@ impl Comparison {
         }
     }
 
+    /// Returns whether Ilmenite runs a statement with a syntax error as its warning.
+    pub(super) async fn warns_of_syntax(&mut self, sql: &str) -> bool {
+        let ours = &mut self.clients[0];
+        ours.run("BEGIN").await;
+        ours.run(sql).await;
+        let warnings = ours.run("SHOW WARNINGS").await.into_rows().unwrap_or_default();
+        ours.run("ROLLBACK").await;
+        warnings
+            .iter()
+            .any(|warning| warning[1].as_deref() == Some("1064"))
+    }
+
     /// Returns whether the servers agree when MySQL does not rewrite the statement.
     pub(super) async fn agrees_with_plain_plan(&mut self, sql: &str) -> bool {
         self.clients[1].run(PLAIN_PLANS).await;
