@@ -20,6 +20,10 @@ use crate::context::PlanEnv;
 use crate::logical::source::Source;
 
 const SAMPLED_BRANCHES: usize = 16;
+/// The row sample is evaluated in this many interleaved parts, so that a common predicate needs only some.
+const SAMPLE_PARTS: usize = 4;
+/// The number of matching rows that give a selectivity within about a quarter of the true one.
+const ENOUGH_MATCHES: f64 = 16.0;
 
 /// A selectivity estimator for one table that has statistics.
 pub(crate) struct SelectivityEstimator<'a> {
@@ -60,7 +64,7 @@ impl<'a> SelectivityEstimator<'a> {
         // the independence estimate by more than sampling error can explain.
         let (kept, together) = (
             self.statistics.kept.len() as f64,
-            self.left_of_sample(&conditions, &slots),
+            self.left_of_sample(&conditions, &slots, f64::INFINITY),
         );
         let is_telling = |together: &f64| (together - apart).abs() * kept > 2.0 + 3.0 * (apart * kept).sqrt();
         together.filter(is_telling).unwrap_or(apart)
@@ -88,7 +92,7 @@ impl<'a> SelectivityEstimator<'a> {
             others.partition(|condition| self.reads_only(condition, &mut slots));
         let of_own = match own.is_empty() {
             true => Some(1.0),
-            false => self.left_of_sample(&own, &slots),
+            false => self.left_of_sample(&own, &slots, ENOUGH_MATCHES),
         };
         part * of_own.unwrap_or_else(|| cost::selectivity(own)) * cost::selectivity(others)
     }
@@ -137,8 +141,8 @@ impl<'a> SelectivityEstimator<'a> {
     }
 
     /// Returns the selectivity of the predicates as measured on the row sample. `slots` are the slots that
-    /// the predicates read. Returns `None` if there is no sample or evaluation fails.
-    fn left_of_sample(&self, conditions: &[&Expr], slots: &[Slot]) -> Option<f64> {
+    /// the predicates read. It may stop after `enough` matches. Returns `None` if there is no sample or evaluation fails.
+    fn left_of_sample(&self, conditions: &[&Expr], slots: &[Slot], enough: f64) -> Option<f64> {
         let kept = &self.statistics.kept;
         if kept.is_empty() {
             return None;
@@ -176,11 +180,22 @@ impl<'a> SelectivityEstimator<'a> {
             }
             Some(1.0)
         };
-        let left: Option<f64> = kept.iter().map(&mut is_left).sum();
+        let (mut left, mut examined) = (Some(0.0), 0);
+        for first in 0..SAMPLE_PARTS {
+            let Some(before) = left.filter(|left| *left < enough) else {
+                break;
+            };
+            let part = kept.iter().skip(first).step_by(SAMPLE_PARTS);
+            examined += part.len();
+            left = part
+                .map(&mut is_left)
+                .sum::<Option<f64>>()
+                .map(|more| before + more);
+        }
         eval.warnings.back_to(&warnings);
         // If no sampled row matches, assume half a row, because a sample twice as large might contain one
         // match.
-        Some(left?.max(0.5) / kept.len() as f64)
+        Some(left?.max(0.5) / examined as f64)
     }
 
     /// Returns whether the predicate can be evaluated at planning time from this table's columns alone. If
