@@ -117,7 +117,7 @@ fn is_known(value: &Expr, uses_parameters: bool) -> bool {
 }
 
 impl ProbedRange {
-    /// Corrects `estimate`, the number of rows of `table` within `bounds`, by what the probes have found.
+    /// Corrects `estimate`, the number of rows of `table` within `bounds`, with the probes' counts.
     pub fn correct(probed: &[ProbedRange], table: TableId, bounds: &[ColumnBound], mut estimate: f64) -> f64 {
         for probe in probed.iter().filter(|probe| probe.table == table) {
             // Fewer bounds allow at least as many rows.

@@ -4,7 +4,7 @@
 use ilmenite_executor::SessionChange;
 use ilmenite_vars::{Globals, Scope, SessionVars, VARIABLES};
 
-/// What has been assigned since the last report, even if to the value that it had.
+/// The assignments since the last report, including those that did not change a value.
 #[derive(Debug, Default)]
 pub struct UnreportedChanges {
     /// Positions in `VARIABLES`, without duplicates.

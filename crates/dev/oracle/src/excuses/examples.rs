@@ -33,7 +33,7 @@ pub async fn excuses(server: &Path, mysqld: Option<&Path>) -> Result<Vec<String>
 }
 
 impl Excuse {
-    /// Describes what is wrong with this excuse. `example` has the current answers, if they differ, and
+    /// Returns the test failures of this excuse. `example` has the current answers, if they differ, and
     /// whether the excuse explains them. `neighbour` is `None` if the neighbour shows no usable difference,
     /// and otherwise whether it is excused.
     pub(crate) fn failures(&self, example: Option<(String, bool)>, neighbour: Option<bool>) -> Vec<String> {

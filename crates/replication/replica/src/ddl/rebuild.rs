@@ -266,7 +266,7 @@ impl Follower<'_> {
 fn loadable(mut table: TableInfo) -> TableInfo {
     (table.foreign_keys, table.checks, table.triggers) = Default::default();
     for column in &mut table.columns {
-        // What the source gives a new NOT NULL vector or geometry is unknown, so the copy must fail on its first row.
+        // The source's value for a new NOT NULL vector or geometry is unknown, so the copy must fail.
         let is_known = column.field_type.has_implicit_default() || column.default.is_some();
         if let Some(value) = column
             .origin_default

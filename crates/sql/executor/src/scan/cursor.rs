@@ -236,7 +236,7 @@ impl TableScanCursor {
         {
             self.ranges.push_front(rest);
         }
-        // Each batch adds half of what was read before, which bounds the entries that are read in vain.
+        // Each batch is half as large as all earlier batches together, which bounds unnecessary reads.
         (small.missing, self.open) = (small.first.max(small.total / 2).max(FIRST_MATCH_BATCH), None);
         small.total += small.missing;
         self.small_batches.take_if(|small| small.total > MAX_SMALL_BATCH);

@@ -237,7 +237,7 @@ impl Scope for BlockScope<'_, '_> {
         let assigned = assigned.iter().find(|(known, _)| known == name);
         let ty = match assigned {
             Some((_, Some(ty))) => Some(ty.clone()),
-            // As in MySQL, the type is that of the value before the statement, whatever the statement assigns.
+            // As in MySQL, the variable keeps the type that it had when the statement began.
             _ => env.context.user_variable(name).map(type_of_variable),
         };
         // A user variable that has no value yet has no known type. Treat it as a string, because the

@@ -21,7 +21,7 @@ impl Binder<'_> {
         self.env.acting.borrow_mut().push(rights);
         let result = f();
         self.env.acting.borrow_mut().pop();
-        // The error must not reveal the names behind the view to a user who cannot read them.
+        // The error must not reveal the view's base tables and columns to a user who cannot read them.
         result.map_err(|error| match error.code {
             code::table_access_denied | code::column_access_denied if !source.denied.is_empty() => {
                 Error::view_invalid(name_of(view))
