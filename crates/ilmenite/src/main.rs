@@ -190,9 +190,7 @@ fn main() -> ExitCode {
     let _failpoints = arm_failpoints();
     file_permissions::keep_files_private();
     ilmenite_base::open_file_limit::raise_limit();
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .thread_keep_alive(ilmenite_base::background::IDLE_THREAD_TIME)
+    let runtime = ilmenite_base::runtime_builder()
         .on_thread_park(allocator::at_rest)
         .build();
     let runtime = match runtime {

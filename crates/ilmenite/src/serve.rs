@@ -90,8 +90,7 @@ impl StatementRuntimes {
     fn start() -> std::io::Result<(StatementRuntimes, Lanes)> {
         let runtime = |name, niceness| {
             let priority = Priority::lower(niceness);
-            tokio::runtime::Builder::new_multi_thread()
-                .enable_all()
+            ilmenite_base::runtime_builder()
                 .thread_name(name)
                 .thread_stack_size(STATEMENT_STACK_BYTES)
                 .on_thread_start(move || priority.apply())

@@ -30,7 +30,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::pacing::FULL_SHARE;
-pub use runtime::{BackgroundRuntime, IDLE_THREAD_TIME};
+pub use runtime::BackgroundRuntime;
 pub use watchdog::{leaves_one_cpu_free, start_watchdog};
 
 /// The time slice: how long a background thread works before it yields.

@@ -5,7 +5,7 @@
 //! - [`Notifier`]: wakes tasks that wait for a change.
 //! - [`ErrorClass`], [`RetryPolicy`]: error classification, and retries with backoff.
 //! - [`background`], [`pacing`]: low-priority threads, and their throttling to a statement latency target.
-//! - [`off_the_runtime`], [`lanes`]: running CPU-heavy work without delaying other async tasks.
+//! - [`runtime_builder`], [`off_the_runtime`], [`lanes`]: running CPU-heavy work without delaying other tasks.
 //! - [`memory`]: memory accounting, per-client quotas and the process limit.
 //! - [`cpu`], [`disk`], `open_file_limit`: CPU utilization, free disk space and the open file limit.
 //! - [`prefetch()`]: loads memory into the CPU cache ahead of its use.
@@ -32,7 +32,7 @@ mod retry;
 pub mod rng;
 mod simulated;
 
-pub use blocking::off_the_runtime;
+pub use blocking::{off_the_runtime, runtime_builder};
 pub use error_class::ErrorClass;
 pub use json::JsonCodec;
 pub use notifier::{Notifier, Subscription};

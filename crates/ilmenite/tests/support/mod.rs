@@ -369,6 +369,12 @@ impl Server {
             << 10
     }
 
+    #[cfg(target_os = "linux")]
+    pub(crate) fn thread_count(&self) -> usize {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.pid()));
+        threads.expect("the process runs").count()
+    }
+
     /// Returns the CPU time that the process has used, which hardly depends on the machine's load.
     #[cfg(target_os = "linux")]
     pub(crate) fn cpu_time(&self) -> Duration {

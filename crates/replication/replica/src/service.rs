@@ -34,10 +34,9 @@ const RETRIES: RetryPolicy = RetryPolicy::endless(Duration::from_millis(20), Dur
 /// The runtime of the receiver and the applier, which is created on first use. They do file I/O and use much
 /// CPU time, which must delay neither statements nor the renewal of the node's lease.
 static RUNTIME: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
-    tokio::runtime::Builder::new_multi_thread()
+    ilmenite_base::runtime_builder()
         .worker_threads(ilmenite_base::cpu::count().max(3))
         .thread_name("replica")
-        .enable_all()
         .build()
 });
 

@@ -7,19 +7,16 @@
 
 use std::future::Future;
 use std::io;
-use std::time::Duration;
 
-use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::runtime::{Handle, Runtime};
 use tokio::task::JoinHandle;
 
 use super::Priority;
+use crate::runtime_builder;
 
 /// The niceness added to the server's own. On a busy CPU, normal server threads then get about ten times as
 /// much time as background threads.
 const NICENESS: i32 = 10;
-/// The time after which an idle thread of a blocking pool exits. A pool uses its threads in rotation, so a
-/// longer time keeps all threads of one burst alive, and each of them retains about 2 MiB of allocator pages.
-pub const IDLE_THREAD_TIME: Duration = Duration::from_millis(20);
 
 /// An async runtime whose threads are low-priority background threads. Dropping it cancels the tasks that are
 /// still running.
@@ -32,15 +29,13 @@ impl BackgroundRuntime {
     /// Creates a runtime with `threads` worker threads, all named `name`.
     pub fn new(name: &str, threads: usize) -> io::Result<Self> {
         let priority = Priority::lower(NICENESS);
-        let runtime = Builder::new_multi_thread()
+        let runtime = runtime_builder()
             .worker_threads(threads.max(1))
             .thread_name(name)
-            .thread_keep_alive(IDLE_THREAD_TIME)
             .on_thread_start(move || {
                 super::enter();
                 priority.apply();
             })
-            .enable_all()
             .build()?;
         Ok(BackgroundRuntime {
             runtime: Some(runtime),
@@ -79,6 +74,8 @@ impl Drop for BackgroundRuntime {
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     fn niceness() -> i32 {

@@ -3,7 +3,7 @@
 use mysql_async::Conn;
 
 use crate::support::cluster::Cluster;
-use crate::support::{Server, refused, rows, run};
+use crate::support::{Server, refused, rows, run, wait_until};
 
 /// The allowed growth of the server's peak memory. The table `wide` has 80 MB.
 const MAX_GROWTH_BYTES: u64 = 40 << 20;
@@ -93,4 +93,21 @@ async fn wide_rows_of_a_remote_store_stay_near_the_quota() {
     load(&mut cluster.nodes[0].connect().await).await;
     cluster.nodes[0].reset_peak_memory().await;
     check(&cluster.nodes[0], FETCHES).await;
+}
+
+/// Expressions on large values run on pooled threads, and every thread retains allocator pages.
+#[tokio::test(flavor = "multi_thread")]
+async fn threads_for_large_values_exit_although_statements_continue() {
+    let server = Server::start().await;
+    let before = server.thread_count();
+    let mut conns = futures::future::join_all((0..32).map(|_| server.connect())).await;
+    let burst = "SELECT LENGTH(COMPRESS(REPEAT(MD5(RAND()), 60000)))";
+    for _ in 0..4 {
+        futures::future::join_all(conns.iter_mut().map(|conn| rows(conn, burst))).await;
+    }
+    let threads_have_exited = || async {
+        rows(&mut server.connect().await, burst).await;
+        server.thread_count() <= before + 2
+    };
+    wait_until(8, "the end of idle threads", threads_have_exited).await;
 }
