@@ -23,21 +23,21 @@ thread_local! {
     /// The lane (the runtime for short or for long tasks) to which the task running on this thread has asked
     /// to move during its current poll.
     static REQUESTED_LANE: Cell<Option<Lane>> = const { Cell::new(None) };
-    /// Whether this thread is polling a task in the short lane.
-    static IN_SHORT_LANE: Cell<bool> = const { Cell::new(false) };
+    /// Whether this thread is polling a task in either lane.
+    static IN_LANE: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs `work`, which blocks for about as long as a disk sync, without delaying other tasks.
+/// Runs `work`, which blocks or computes without yielding, without delaying other tasks.
 ///
-/// [`off_the_runtime`] costs two context switches, and continues the task on another thread. The only task of
-/// the short lane, such as a server's only connection, has no tasks to hand over, so it blocks its own
-/// thread. Another thread of the runtime takes any task that is spawned meanwhile.
-pub fn block_briefly<T>(work: impl FnOnce() -> T) -> T {
+/// [`off_the_runtime`] costs two context switches, and continues the task on another thread, which has its own
+/// allocator pages. The only task of a lane, such as a server's only connection, has no tasks to hand over, so it
+/// blocks its own thread. Another thread of the runtime takes any task that is spawned meanwhile.
+pub fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
     let is_only_task = |runtime: Handle| {
         let metrics = runtime.metrics();
         metrics.num_alive_tasks() == 1 && metrics.num_workers() > 1
     };
-    match IN_SHORT_LANE.get() && Handle::try_current().is_ok_and(is_only_task) {
+    match IN_LANE.get() && Handle::try_current().is_ok_and(is_only_task) {
         true => work(),
         false => off_the_runtime(work),
     }
@@ -100,9 +100,9 @@ impl<T> Future for LaneFuture<T> {
             return Poll::Pending;
         };
         REQUESTED_LANE.set(None);
-        IN_SHORT_LANE.set(lane == Lane::Short);
+        IN_LANE.set(true);
         let polled = work.as_mut().poll(cx);
-        IN_SHORT_LANE.set(false);
+        IN_LANE.set(false);
         match polled {
             Poll::Ready(value) => Poll::Ready(LanePollResult::Done(value)),
             Poll::Pending if REQUESTED_LANE.take().is_some_and(|requested| requested != lane) => {
@@ -152,7 +152,7 @@ mod tests {
         let (blocks, is_blocked) = std::sync::mpsc::channel();
         let (release, released) = std::sync::mpsc::channel();
         let task = runtime.spawn(lanes.run(async move {
-            block_briefly(|| {
+            run_blocking(|| {
                 blocks.send(()).unwrap();
                 released.recv_timeout(std::time::Duration::from_secs(60))
             })

@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, AtomicUsize,
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
+use ilmenite_base::clock;
 use ilmenite_base::lanes::{self, Lane};
 use ilmenite_base::memory::MemoryTracker;
-use ilmenite_base::{clock, off_the_runtime};
 use ilmenite_catalog::TableId;
 use ilmenite_error::{Error, Result};
 use ilmenite_plan::{PlannedStatement, TableScan};
@@ -105,7 +105,7 @@ async fn one_of_few() -> Option<SemaphorePermit<'static>> {
 /// Runs CPU-heavy work that cannot yield, without blocking other statements on the async runtime.
 pub async fn compute_blocking<T>(work: impl FnOnce() -> T) -> T {
     let _place = one_of_few().await;
-    off_the_runtime(work)
+    lanes::run_blocking(work)
 }
 
 /// Runs CPU-heavy work outside the async runtime like `compute_blocking`, for a closure that owns its data.

@@ -229,7 +229,7 @@ async fn queue(
     let outcome = match core.queue.push(request, room, may_stall)? {
         PushOutcome::Queued(outcome) => outcome,
         PushOutcome::Yours(queued, outcome) => {
-            lanes::block_briefly(|| committer::write(core, vec![queued]));
+            lanes::run_blocking(|| committer::write(core, vec![queued]));
             outcome
         }
     };
