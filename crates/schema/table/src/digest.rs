@@ -121,11 +121,13 @@ impl RangeDigest<'_> {
         projection: Option<&Projection>,
         mut on_batch: impl FnMut(&KvBatch) -> Result<()>,
     ) -> Result<()> {
+        let options = ScanOptions {
+            reads_old_versions: true,
+            ..self.options
+        };
         let mut scan = match projection {
-            Some(projection) => {
-                projection.scan_for_verification(self.store, self.range, self.ts, self.options)?
-            }
-            None => self.store.scan(self.range, self.ts, self.options)?,
+            Some(projection) => projection.scan_for_verification(self.store, self.range, self.ts, options)?,
+            None => self.store.scan(self.range, self.ts, options)?,
         };
         let mut batch = KvBatch::new();
         while scan.next_batch(&mut batch).await? {

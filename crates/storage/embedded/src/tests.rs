@@ -27,6 +27,7 @@ mod range_locks;
 mod salvage;
 mod shared;
 mod staged;
+mod superseded;
 mod transactions;
 
 /// The partition function for tests. `p` followed by an uppercase letter identifies a partition, as in `pA…`,

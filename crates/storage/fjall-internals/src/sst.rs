@@ -7,19 +7,28 @@
 //! that snapshot from the old SSTs.
 
 pub(crate) mod block;
+mod memtable;
+mod reverse;
 mod rows;
+mod sorted_run;
 mod source;
+mod superseded;
+mod table_file;
 
 use std::ops::Deref;
 use std::sync::Arc;
 
 use fjall::{AbstractTree, Database, Keyspace, SeqNo, Snapshot, UserKey};
-use lsm_tree::Table;
+use lsm_tree::{Memtable, Table};
 use parking_lot::Mutex;
 
 use crate::entry_key;
+pub use reverse::{ReverseSstIter, SharedValue};
 pub use rows::RowCopyOptions;
+use sorted_run::Blocks;
 use source::Source;
+pub use superseded::VersionReader;
+use superseded::{SupersededBlocks, SupersededCursor};
 
 /// A sorted run: a sequence of SSTs in key order that do not overlap.
 type Run = Arc<dyn Deref<Target = [Table]> + Send + Sync>;
@@ -39,6 +48,8 @@ pub struct ReadBounds<'k> {
     /// A hint that the entries with lower sequence numbers are not needed. The iterator may omit them, and
     /// may return those of them that were deleted.
     pub min_seqno: SeqNo,
+    /// The reader, if it does not need old versions.
+    pub reader: Option<VersionReader>,
 }
 
 impl<'k> ReadBounds<'k> {
@@ -49,6 +60,7 @@ impl<'k> ReadBounds<'k> {
             is_long: false,
             is_last_pass: false,
             min_seqno: 0,
+            reader: None,
         }
     }
 }
@@ -57,20 +69,41 @@ fn is_beyond(entry: &[u8], end: Option<&[u8]>) -> bool {
     end.is_some_and(|end| entry_key::split(entry).is_some_and(|(key, _)| key >= end))
 }
 
-/// The last observed version id of a keyspace's set of SSTs, and a sequence number at which that version was
-/// current.
+/// The state that the direct iterators of a keyspace keep about its set of SSTs.
 #[derive(Default)]
-pub struct SstVersionTracker(Mutex<Option<(u64, SeqNo)>>);
+pub struct SstVersionTracker {
+    /// The last observed version id of the set, and a sequence number at which that version was current.
+    seen: Mutex<Option<(u64, SeqNo)>>,
+    superseded: Arc<SupersededBlocks>,
+}
 
 impl SstVersionTracker {
-    /// Returns a sequence number from which all snapshots are known to use this version of the SST set. Every
-    /// change to the set consumes a sequence number.
-    fn since(&self, version: u64, db: &Database) -> SeqNo {
-        let mut seen = self.0.lock();
-        match *seen {
-            Some((known, since)) if known == version => since,
-            _ => seen.insert((version, db.visible_seqno())).1,
+    /// Returns the memtable and the sorted runs that a snapshot consists of. Returns `None` if a memtable is being
+    /// flushed or the SSTs may be newer than the snapshot.
+    fn contents(
+        &self,
+        db: &Database,
+        keyspace: &Keyspace,
+        seqno: SeqNo,
+    ) -> Option<(Arc<Memtable>, Vec<Run>)> {
+        // Check the active memtable, the sealed memtables and the SSTs in that order. Entries move in the
+        // same order, so a concurrent flush cannot hide any of them.
+        let tree = &keyspace.tree;
+        let memtable = tree.active_memtable();
+        if tree.sealed_memtable_count() > 0 {
+            return None;
         }
+        let version = tree.current_version();
+        // All snapshots from `since` on use this version, because every change consumes a sequence number.
+        let since = match &mut *self.seen.lock() {
+            Some((known, since)) if *known == version.id() => *since,
+            seen => {
+                self.superseded.retain(version.iter_tables().map(Table::id));
+                seen.insert((version.id(), db.visible_seqno())).1
+            }
+        };
+        let runs = version.iter_levels().flat_map(|level| level.iter());
+        (since <= seqno).then(|| (memtable, runs.map(|run| run.clone() as Run).collect()))
     }
 }
 
@@ -112,28 +145,22 @@ impl SstIter {
         reach: ReadBounds<'_>,
     ) -> fjall::Result<Option<SstIter>> {
         let (tree, seqno) = (&keyspace.tree, snapshot.seqno());
-        // Check the active memtable, the sealed memtables and the SSTs in that order. Entries move in the
-        // same order, so a concurrent flush cannot hide any of them.
-        let memtable = tree.active_memtable();
-        if tree.sealed_memtable_count() > 0 {
+        let Some((memtable, runs)) = seen.contents(db, keyspace, seqno) else {
             return Ok(None);
-        }
-        let version = tree.current_version();
-        if seen.since(version.id(), db) > seqno {
-            return Ok(None);
-        }
+        };
         let mut sources = Vec::new();
         sources.extend(Source::of_memtable(memtable, reach, seqno)?);
-        for run in version.iter_levels().flat_map(|level| level.iter()) {
-            let run: Run = if reach.min_seqno == 0 {
-                run.clone()
-            } else {
+        let cursor = |reader| SupersededCursor::new(seen.superseded.clone(), reader, seqno);
+        for mut run in runs {
+            if reach.min_seqno > 0 {
                 let recent = run
                     .iter()
                     .filter(|table| table.get_highest_seqno() >= reach.min_seqno);
-                Arc::new(recent.cloned().collect::<Vec<Table>>())
-            };
-            sources.extend(Source::of_tables(run, tree, reach, seqno)?);
+                run = Arc::new(recent.cloned().collect::<Vec<Table>>());
+            }
+            if let Some(blocks) = Blocks::new(run, tree, reach, || reach.reader.map(cursor)) {
+                sources.extend(Source::of_tables(blocks, seqno)?);
+            }
         }
         let mut iter = SstIter {
             sources,

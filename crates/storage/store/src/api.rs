@@ -165,6 +165,9 @@ pub struct ScanOptions {
     pub bypass_cache: bool,
     /// Whether a scan that bypasses the cache may still skip the keys that the engine remembers as deleted.
     pub skips_known_deletions: bool,
+    /// Whether the engine must read even the versions that it remembers as superseded. Verification does so, to be
+    /// independent of the scan that it checks.
+    pub reads_old_versions: bool,
     /// Whether the data is unlikely to be read again soon, so that a scan that bypasses the row cache should not
     /// even use the free space of the block cache. This is a hint.
     pub is_last_pass: bool,
@@ -180,6 +183,7 @@ impl Default for ScanOptions {
             first_pairs: 256,
             bypass_cache: false,
             skips_known_deletions: false,
+            reads_old_versions: false,
             is_last_pass: false,
         }
     }

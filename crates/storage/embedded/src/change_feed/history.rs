@@ -105,6 +105,7 @@ impl VersionScan {
             is_long: true,
             is_last_pass: false,
             min_seqno: self.min_seqno,
+            reader: None,
         };
         let entries =
             EntryIter::open(keyspaces, &view, &keyspace, bounds).map_err(|e| keyspace.read_error(e))?;

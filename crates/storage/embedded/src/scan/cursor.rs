@@ -10,7 +10,8 @@ use crate::entries::EntryIter;
 use crate::keyspaces::Keyspaces;
 use crate::range_cache::CachedRows;
 use crate::segment::Segment;
-use ilmenite_fjall_internals::sst::ReadBounds;
+use crate::staged::View;
+use ilmenite_fjall_internals::sst::{ReadBounds, VersionReader};
 use ilmenite_store::{Result, ScanOptions, Timestamp};
 
 /// A cursor over the rows of a segment. It reads either entries from fjall or rows from the range cache.
@@ -23,6 +24,7 @@ pub(super) struct Cursor {
     pub(super) segment: Segment,
     is_long: bool,
     is_last_pass: bool,
+    reader: Option<VersionReader>,
     /// The iterator of a forward scan. It is `None` while rows are read from `cached`.
     pub(super) iter: Option<EntryIter>,
     /// The iterator of a reverse scan.
@@ -35,7 +37,7 @@ pub(super) struct Cursor {
 impl Cursor {
     pub(super) fn open(
         keyspaces: &Keyspaces,
-        snapshot: &Snapshot,
+        snapshot: &View,
         segment: Segment,
         options: &ScanOptions,
         ts: Timestamp,
@@ -44,6 +46,10 @@ impl Cursor {
             segment,
             is_long: options.bypass_cache,
             is_last_pass: options.is_last_pass,
+            reader: (!snapshot.times.has_own()).then_some(VersionReader {
+                ts,
+                may_skip: !options.reads_old_versions,
+            }),
             iter: None,
             backward: None,
             started: false,
@@ -51,7 +57,7 @@ impl Cursor {
         };
         let segment = &cursor.segment;
         if options.reverse {
-            cursor.backward = Some(Box::new(ReverseIter::open(snapshot, segment)?));
+            cursor.backward = Some(Box::new(ReverseIter::open(keyspaces, snapshot, segment)?));
             return Ok(cursor);
         }
         if !options.bypass_cache {
@@ -75,6 +81,7 @@ impl Cursor {
             end: self.segment.end.as_deref(),
             is_long: self.is_long,
             is_last_pass: self.is_last_pass,
+            reader: self.reader,
             ..ReadBounds::onward(from)
         };
         let open = match self.segment.is_end_exact {

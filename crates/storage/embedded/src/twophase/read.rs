@@ -269,6 +269,8 @@ impl TwoPhase {
             bypass_cache,
             // As in TiKV, a request with `not_fill_cache` adds nothing to the block cache.
             is_last_pass: options.bypass_cache,
+            // The protocol does not distinguish verification from other long scans.
+            reads_old_versions: options.bypass_cache,
             ..ScanOptions::default()
         };
         let keyspaces = self.core.keyspaces.clone();

@@ -9,7 +9,7 @@
 //! ```text
 //! block       := entry*  0xff  restart*  (a hash index)  trailer
 //! restart     := where an entry begins, u16 or u32; the entries between two restarts share the start of their keys with the first
-//! trailer     := entries for each restart u8, bytes of a restart u8, restarts u32, where they begin u32, 21 bytes more
+//! trailer     := entries for each restart u8, bytes of a restart u8, restarts u32, where they begin u32, 17 bytes, entries u32
 //! data entry  := type u8, seqno, [bytes shared], key length, key, [value length, value]         (numbers are LEB128)
 //! index entry := 0 u8, offset of a block, its size, seqno, key length, its last key             (each is a restart)
 //! ```
@@ -242,6 +242,29 @@ impl BlockEntryIter {
         self.place.next(&self.data, self.base, self.restarts.interval)
     }
 
+    pub(super) fn entry_count(&self) -> u32 {
+        self.data
+            .last_chunk()
+            .map_or(0, |count| u32::from_le_bytes(*count))
+    }
+
+    /// Returns the number of restart intervals that begin with a key before `end`.
+    pub(super) fn intervals_before(&self, end: Option<&[u8]>) -> usize {
+        end.map_or(self.restarts.count, |end| {
+            self.restarts.search(&self.data, 0, 1, end)
+        })
+    }
+
+    /// Returns the entries from the `nth` restart point to the next.
+    pub(super) fn interval(&self, nth: usize) -> impl Iterator<Item = Item> {
+        let mut place = BlockPosition {
+            at: self.restarts.get(&self.data, nth),
+            ..BlockPosition::default()
+        };
+        let len = self.restarts.interval;
+        std::iter::from_fn(move || place.next(&self.data, self.base, len)).take(len)
+    }
+
     /// Enables prefetching for a sequential read. Otherwise the cache misses would occur one after another,
     /// because each entry determines where the next begins.
     pub(super) fn read_sequentially(&mut self) {
@@ -334,15 +357,38 @@ impl IndexBlockIter {
         if self.next == self.restarts.count {
             return None;
         }
-        let mut at = self.restarts.get(data, self.next) + 1;
-        let [offset, size, _seqno] = std::array::from_fn(|_| number(data, &mut at));
-        self.last_key = span(data, &mut at);
+        let handle;
+        (handle, self.last_key) = self.entry(self.next);
         self.next += 1;
-        Some(BlockHandle::new(BlockOffset(offset), size as u32))
+        Some(handle)
+    }
+
+    /// Returns the handle and the last key of the `nth` block.
+    pub(super) fn entry(&self, nth: usize) -> (BlockHandle, Span) {
+        let data = &self.data[..];
+        let mut at = self.restarts.get(data, nth) + 1;
+        let [offset, size, _seqno] = std::array::from_fn(|_| number(data, &mut at));
+        (
+            BlockHandle::new(BlockOffset(offset), size as u32),
+            span(data, &mut at),
+        )
+    }
+
+    /// Returns the number of blocks that may have a key before `end`.
+    pub(super) fn blocks_before(&self, end: Option<&[u8]>) -> usize {
+        let count = self.restarts.count;
+        end.map_or(count, |end| {
+            count.min(self.restarts.search(&self.data, 0, 3, end) + 1)
+        })
+    }
+
+    /// Returns the last key of the most recently returned block.
+    pub(super) fn last_key(&self) -> &[u8] {
+        &self.data[self.last_key.0..self.last_key.1]
     }
 
     /// Returns whether the most recently returned block ends before `to`.
     pub(super) fn ends_before(&self, to: &[u8]) -> bool {
-        order(&self.data[self.last_key.0..self.last_key.1], to).is_lt()
+        order(self.last_key(), to).is_lt()
     }
 }

@@ -112,7 +112,8 @@ impl SstIter {
             return Ok(0);
         }
         let most_rows = before + wanted.rows.min(MAX_MERGED_ROWS);
-        while let Some(passed) = self.pass_versions(&batch.key(batch.len() - 1)[wanted.prefix.len()..])?
+        while let Some(passed) =
+            self.pass_versions(&batch.key(batch.len() - 1)[wanted.prefix.len()..], &user_value)?
             && let Some(lead) = self.sole_lead()
         {
             streak = if passed == 1 && lead == self.lead {
@@ -141,9 +142,15 @@ impl SstIter {
     }
 
     /// Advances the sources past the versions of `key`, and returns the number of those versions. Returns `None`
-    /// if there are too many.
+    /// if there are too many. The current entry must be the visible version.
     #[inline(always)]
-    fn pass_versions(&mut self, key: &[u8]) -> fjall::Result<Option<usize>> {
+    fn pass_versions(
+        &mut self,
+        key: &[u8],
+        user_value: impl Fn(&[u8]) -> Option<&[u8]>,
+    ) -> fjall::Result<Option<usize>> {
+        let suffix = |entry: &[u8]| entry.last_chunk::<{ entry_key::SUFFIX_LEN }>().copied();
+        let visible = suffix(self.sources[self.lead].key());
         let is_version = |entry: &[u8]| {
             entry.len() == key.len() + entry_key::SUFFIX_LEN && order(&entry[..key.len()], key).is_eq()
         };
@@ -154,6 +161,10 @@ impl SstIter {
                 // versions of `key`, which the caller ignores.
                 if passed > MAX_OLD_VERSIONS {
                     return Ok(None);
+                }
+                let is_old = suffix(source.key()) != visible;
+                if is_old && !source.is_tombstone() && user_value(source.value()).is_some() {
+                    source.count_superseded();
                 }
                 source.advance_inline()?;
                 passed += 1;

@@ -95,6 +95,29 @@ fn look_up(tables: &Tables<'_>, random: &mut StdRng) {
     }
 }
 
+/// Checks the reverse iterator against fjall's iterator. Returns whether it could be opened.
+fn read_backwards(tables: &Tables<'_>, from: &[u8], end: Option<&[u8]>) -> bool {
+    let opened = ReverseSstIter::open(
+        tables.db,
+        tables.keyspace,
+        tables.seen,
+        &tables.snapshot,
+        (from, end),
+    );
+    let Some(mut iter) = opened.unwrap() else {
+        return false;
+    };
+    let found = std::iter::from_fn(|| iter.previous().unwrap());
+    let mut expected = in_engine(tables.keyspace, &tables.snapshot, from);
+    expected.retain(|(key, _)| end.is_none_or(|end| **key < *end));
+    expected.reverse();
+    assert_eq!(
+        Pairs::from_iter(found.map(|(key, value)| (key.to_vec(), value.to_vec()))),
+        expected
+    );
+    true
+}
+
 /// Returns keyspace options that vary with the seed: block size, prefix compression, block compression, and
 /// one- or two-level indexes.
 fn options(seed: u64) -> KeyspaceCreateOptions {
@@ -154,6 +177,8 @@ fn run(seed: u64) -> usize {
                         begun.push((later, expected));
                         read += 1;
                         look_up(tables, &mut random);
+                        let end = random.random_bool(0.8).then(|| key(random.random_range(0..70)));
+                        read_backwards(tables, &from, end.as_deref());
                     }
                 }
             }
@@ -203,6 +228,11 @@ fn two_level_indexes_are_read_correctly() {
             for from in [from.clone(), [&from[..], b"!"].concat()] {
                 let found = rest_of(tables.open(ReadBounds::onward(&from)).unwrap());
                 assert_eq!(found, in_engine(&keyspace, &tables.snapshot, &from));
+                assert!(read_backwards(
+                    &tables,
+                    &[],
+                    Some(&from[..]).filter(|end| !end.is_empty())
+                ));
             }
         }
         for step in [1, 2, 7, 300] {
