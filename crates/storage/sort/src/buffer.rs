@@ -4,7 +4,7 @@
 //! the slots.
 
 use ilmenite_base::{background, prefetch};
-use ilmenite_store::key_order::common_prefix_len;
+use ilmenite_store::key_order::{common_prefix_len, order};
 
 use crate::error::{Error, Result};
 use crate::format::MAX_ENTRY_BYTES;
@@ -119,6 +119,8 @@ pub(crate) fn records(chunk: &[u8]) -> impl Iterator<Item = (usize, &[u8], &[u8]
 struct KeyOrderStats {
     /// Whether the keys were pushed in non-decreasing order.
     ascending: bool,
+    /// Whether a key was equal to the previous one.
+    has_repeats: bool,
     /// The length of the prefix that all keys share.
     common_prefix_len: usize,
 }
@@ -126,6 +128,7 @@ struct KeyOrderStats {
 impl KeyOrderStats {
     const EMPTY: KeyOrderStats = KeyOrderStats {
         ascending: true,
+        has_repeats: false,
         common_prefix_len: usize::MAX,
     };
 
@@ -134,6 +137,7 @@ impl KeyOrderStats {
         let common = common_prefix_len(last, key);
         KeyOrderStats {
             ascending: self.ascending && last.get(common) <= key.get(common),
+            has_repeats: self.has_repeats || (common == last.len() && common == key.len()),
             common_prefix_len: self.common_prefix_len.min(common),
         }
     }
@@ -321,11 +325,12 @@ impl SortBuffer {
         }
         self.typical_bytes = self.chunks.iter().map(Vec::len).sum::<usize>() / self.slots.len();
         let mut slots = std::mem::take(&mut self.slots);
-        if self.order.ascending {
+        if !self.order.ascending {
+            self.sort_all(&mut slots);
+            self.order.has_repeats = true;
+        } else if self.order.has_repeats {
             // Entries with equal keys may still need to be ordered by value.
             self.order_equal_keys(&mut slots);
-        } else {
-            self.sort_all(&mut slots);
         }
         self.slots = slots;
         std::mem::replace(&mut self.order.ascending, true)
@@ -376,7 +381,10 @@ impl SortBuffer {
     /// time.
     fn sort_from(&self, slots: &mut [Slot], at: usize, depth: usize) {
         if slots.len() <= SMALL_GROUP || depth == MAX_WORDS {
-            slots.sort_unstable_by(|a, b| self.entry(a).cmp(&self.entry(b)));
+            slots.sort_unstable_by(|a, b| {
+                let (a, b) = (self.entry(a), self.entry(b));
+                order(a.0, b.0).then_with(|| a.1.cmp(b.1))
+            });
             return;
         }
         let at = at + self.shared_bytes(slots, at);
@@ -410,18 +418,24 @@ impl SortBuffer {
             slots[index].word = word(self.key(&slots[index]));
         }
         sort_by_word(slots);
-        let mut rest = slots;
-        while !rest.is_empty() {
-            let word = rest[0].word;
-            let len = rest
-                .iter()
-                .position(|slot| slot.word != word)
-                .unwrap_or(rest.len());
-            let (group, others) = rest.split_at_mut(len);
-            rest = others;
-            if group.len() < 2 {
+        let (mut start, mut prefetched) = (0, 0);
+        while let Some(&Slot { word, .. }) = slots.get(start) {
+            let len = slots[start..].iter().take_while(|slot| slot.word == word).count();
+            if len < 2 {
+                start += 1;
                 continue;
             }
+            // Most groups of ties are too small to prefetch their own keys, so prefetch those of the next groups.
+            let ahead = prefetched.max(start)..slots.len().min(start + 2 * PREFETCH_DISTANCE);
+            prefetched = ahead.end - 1;
+            for pair in slots[ahead]
+                .windows(2)
+                .filter(|pair| pair[0].word == pair[1].word)
+            {
+                pair.iter().for_each(|slot| self.prefetch_slot(Some(slot)));
+            }
+            let group = &mut slots[start..start + len];
+            start += len;
             if group.iter().all(|slot| self.key(slot).len() <= end) {
                 // These tied keys have no bytes left to compare. Keys of the same length are equal, and a
                 // shorter key tied only because its abbreviated key was zero-padded, so sort by key length
