@@ -1,6 +1,5 @@
 //! Computes the generated columns of many rows at a time, one column after the other.
 
-use std::io::Write;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -243,7 +242,7 @@ impl CompiledGeneratedColumn {
         let (converter, mut data, mut places) = (FastTextConverter::new(to, to), Vec::new(), Vec::new());
         for (at, number) in numbers.iter().enumerate() {
             let start = data.len();
-            write!(data, "{number}").ok()?;
+            data.extend_from_slice(itoa::Buffer::new().format(*number).as_bytes());
             if !converter.keeps(&data[start..]) || (to.is_not_null() && values.is_null(at)) {
                 return None;
             }
@@ -256,10 +255,23 @@ impl CompiledGeneratedColumn {
         ))
     }
 
-    /// Returns whether the expression's results are strings that need no conversion to the column's type.
+    /// Returns whether the expression's results are strings or signed integers that need no conversion to the
+    /// column's type.
     fn stores_unchanged(&self, values: &Column) -> bool {
-        let Values::Text(texts) = &values.values else {
-            return false;
+        let to = &self.field_type;
+        let texts = match &values.values {
+            Values::Text(texts) => texts,
+            Values::Int(numbers) if self.elements.is_none() && !to.is_unsigned() => {
+                let range = match to.tp {
+                    TypeCode::Long => i32::MIN.into()..=i32::MAX.into(),
+                    TypeCode::LongLong => i64::MIN..=i64::MAX,
+                    _ => return false,
+                };
+                return self.value.field_type().tp == to.tp
+                    && !(to.is_not_null() && values.nulls().contains(&true))
+                    && numbers.iter().all(|number| range.contains(number));
+            }
+            _ => return false,
         };
         let converter = FastTextConverter::new(self.value.field_type(), &self.field_type);
         let fits = |at: usize| match values.is_null(at) {
