@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
 use ilmenite_types::rounding::{round_fraction, round_scaled};
-use ilmenite_types::{Charset, DateFlags, Datum, Decimal, FieldType, Json, TimeKind, TypeCode};
+use ilmenite_types::{Charset, DateFlags, Datum, Decimal, FieldType, Json, Time, TimeKind, TypeCode};
 
 use crate::assign::convert_for_column;
 use crate::context::{EvalContext, StatementFacts};
@@ -79,6 +79,9 @@ pub enum CastTarget {
         kind: &'static str,
         column: Box<str>,
     },
+    /// The datetime with which a compared constant begins. The rest of the constant raises a warning. Unlike in
+    /// MySQL, that does not fail a strict write, because released versions run such writes.
+    TruncatedTime(Time),
     /// The unchanged value, with the warning that storing it in a column of this name and type would raise.
     Checked {
         name: String,
@@ -124,6 +127,7 @@ impl CastTarget {
             CastTarget::Column { ty, .. } | CastTarget::Checked { ty, .. } => CastTarget::for_type(ty).name(),
             CastTarget::ParameterTime { kind, .. } => kind.as_str().to_uppercase(),
             CastTarget::InvalidTime { kind, .. } => kind.to_uppercase(),
+            CastTarget::TruncatedTime(_) => "DATETIME".into(),
             CastTarget::Binary { length } => with("BINARY", *length),
             CastTarget::Time {
                 kind: TimeKind::Date, ..
@@ -248,6 +252,10 @@ pub fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalContext)
         CastTarget::InvalidTime { kind, column } => {
             ctx.lossy(Error::incorrect_time_for_column(kind, show(x), column, 1))?;
             x.clone()
+        }
+        CastTarget::TruncatedTime(time) => {
+            ctx.warn(Error::truncated_wrong_value("datetime", show(x)));
+            Datum::Time(*time)
         }
         CastTarget::Checked { name, ty } => {
             if let Err(error) = convert_for_column(x.clone(), from, ty, name, &as_write(ctx)) {

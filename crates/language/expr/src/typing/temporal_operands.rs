@@ -21,6 +21,9 @@ pub(super) fn to_moment(side: Expr) -> Expr {
         }
         (EvalType::String, Op::Const { value, .. }) => match value::time_of_constant(value) {
             TimeConstant::Time(time) => Expr::constant(Datum::Time(time), types::datetime(6)),
+            TimeConstant::Truncated(time) => {
+                cast::node(side, CastTarget::TruncatedTime(time), types::datetime(6), true)
+            }
             TimeConstant::AtRunTime | TimeConstant::Invalid => side,
         },
         _ if cast::is_text_parameter(&side) => cast::parameter_to_time(side, TimeKind::DateTime, false),

@@ -32,8 +32,9 @@ pub fn reading_flags(mode: SqlMode) -> DateFlags {
 pub enum TimeConstant {
     Time(Time),
     Invalid,
-    /// The constant has a UTC offset, so its value depends on the session time zone, or trailing text, which raises a
-    /// warning.
+    /// A datetime that is followed by other text, such as the name of a time zone.
+    Truncated(Time),
+    /// The constant has a UTC offset, so its value depends on the session time zone.
     AtRunTime,
 }
 
@@ -41,9 +42,8 @@ pub fn time_of_constant(value: &Datum) -> TimeConstant {
     let flags = DateFlags::ZEROS;
     let parsed = match value {
         Datum::Bytes(b) => match Time::parse(b, TimeKind::DateTime, 6, flags) {
-            Ok(parsed) if parsed.offset_seconds.is_some() || parsed.truncated => {
-                return TimeConstant::AtRunTime;
-            }
+            Ok(parsed) if parsed.offset_seconds.is_some() => return TimeConstant::AtRunTime,
+            Ok(parsed) if parsed.truncated => return TimeConstant::Truncated(parsed.time),
             Ok(parsed) => Ok(parsed.time),
             Err(e) => Err(e),
         },
