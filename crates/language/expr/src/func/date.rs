@@ -274,8 +274,14 @@ fn to_seconds(a: &Args<'_>) -> Result<Datum> {
 }
 
 fn from_days(a: &Args<'_>) -> Result<Datum> {
-    // Day numbers that fall in year 0 give the zero date.
-    Ok(match date_of_day_number(arg!(a.int(0))) {
+    // As in MySQL, only the first 75 days after the year 9999 overflow. Later days, and those of the year 0,
+    // give the zero date.
+    let number = arg!(a.int(0));
+    if (3_652_425..3_652_500).contains(&number) {
+        a.ctx.warn(Error::datetime_field_overflow("from_days"));
+        return Ok(Datum::Null);
+    }
+    Ok(match date_of_day_number(number) {
         Some((year @ 1.., month, day)) => Datum::Time(Time::from_date(year, month, day, DateFlags::ZEROS)?),
         _ => Datum::Time(Time::zero(TimeKind::Date, 0)),
     })
