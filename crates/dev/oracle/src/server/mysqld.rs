@@ -138,7 +138,7 @@ fn peer_options(endpoint: &ServerEndpoint, dialect: Dialect) -> String {
                   --innodb-stats-persistent=OFF";
     match endpoint {
         ServerEndpoint::Socket(_) => {
-            format!("{common} --skip-log-bin --innodb-flush-log-at-trx-commit=0 --innodb-file-per-table=OFF")
+            format!("{common} --skip-log-bin --innodb-flush-log-at-trx-commit=0")
         }
         ServerEndpoint::Port(address) => {
             let gtids = match dialect {
