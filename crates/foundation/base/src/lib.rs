@@ -7,7 +7,8 @@
 //! - [`background`], [`pacing`]: low-priority threads, and their throttling to a statement latency target.
 //! - [`runtime_builder`], [`off_the_runtime`], [`lanes`]: running CPU-heavy work without delaying other tasks.
 //! - [`memory`]: memory accounting, per-client quotas and the process limit.
-//! - [`cpu`], [`disk`], `open_file_limit`: CPU utilization, free disk space and the open file limit.
+//! - [`host`], [`cpu`], [`disk`], `open_file_limit`: the host name, CPU utilization, free disk space and the
+//!   open file limit.
 //! - [`prefetch()`]: loads memory into the CPU cache ahead of its use.
 //! - [`JsonCodec`]: the JSON encoding of stored types.
 //! - [`metrics`]: Prometheus metric constructors.
@@ -19,6 +20,7 @@ pub mod clock;
 pub mod cpu;
 pub mod disk;
 mod error_class;
+pub mod host;
 pub mod json;
 pub mod lanes;
 pub mod memory;

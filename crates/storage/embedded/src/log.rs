@@ -24,17 +24,18 @@ mod record;
 mod replica;
 mod shipping;
 mod spool;
+mod switchover;
 mod synchronous;
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use fjall::OwnedWriteBatch;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use rustix::io::Errno;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, mpsc};
 
 use crate::disk_health::{DiskHealth, MIN_DISK_STALL};
 use crate::keyspaces::Keyspaces;
@@ -51,6 +52,7 @@ pub(crate) use record::{LogRecordBuilder, Record};
 pub use replica::{Replica, ReplicaCondition};
 pub use shipping::{LogRecords, StoreLog};
 use spool::Spool;
+pub use switchover::SwitchoverRequest;
 
 const DIRECTORY: &str = "log";
 /// The maximum number of bytes read for shipping at a time, unless a single record is larger.
@@ -85,6 +87,9 @@ pub(crate) struct Log {
     /// The time at which this store's lease on the replication log expires, in milliseconds after `opened`.
     /// No standby can take over before then.
     lease_end_ms: AtomicU64,
+    switchover_requests: OnceLock<mpsc::Sender<SwitchoverRequest>>,
+    /// Whether a switchover has ended the log.
+    is_sealed: AtomicBool,
 }
 
 struct State {
@@ -158,10 +163,10 @@ impl Log {
     }
 
     /// Writes the record to the spool (the on-disk buffer of unshipped records) and returns the new end of
-    /// the log. Returns an error only if the disk has failed. If the spool is full or otherwise unusable, the
+    /// the log. Returns an error only if the disk has failed or the log is sealed. If the spool is full or otherwise unusable, the
     /// record is dropped and the log restarts on a new timeline. The caller must hold the `order` mutex.
     fn write(&self, record: &[u8]) -> Result<LogPosition> {
-        self.health.check()?;
+        self.check_appendable()?;
         let (place, mut end, waiting_bytes) = {
             let mut state = self.state.lock();
             let end = state.end;

@@ -328,6 +328,14 @@ impl Store for EmbeddedStore {
         self.core.log.as_ref().map(|log| log.shipping())
     }
 
+    async fn begin_switchover(&self) -> Result<ilmenite_store::Switchover> {
+        self.core.check_open()?;
+        let log = self.core.log.as_ref();
+        log.ok_or_else(ilmenite_store::Switchover::unavailable)?
+            .request_switchover()
+            .await
+    }
+
     fn usage(&self) -> Option<ilmenite_store::StoreResourceUsage> {
         let db = &self.core.keyspaces.db;
         Some(ilmenite_store::StoreResourceUsage {

@@ -6,6 +6,7 @@
 //! base/NUMBER-ID/manifest written last, deleted first
 //! pins/ID                 marks a restore in progress
 //! reports/difference      the position at which a standby last differed from the leader
+//! standbys/ID             the latest report of a standby
 //!
 //! object := "ilmenite log FORMAT CHECKSUM\n"  JSON "\n"  zstd-compressed records
 //! ```
@@ -64,6 +65,25 @@ pub(crate) struct Segment {
     /// How long the writer may serve requests after it started writing this segment. `None` means
     /// indefinitely.
     pub lease_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub handover: Option<Handover>,
+}
+
+/// The step of a switchover that a segment belongs to. A release that does not know the field waits for the lease.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Handover {
+    /// The leader is about to switch over, so standbys poll and report frequently.
+    Announced,
+    /// The leader has stopped, and this is its last segment.
+    Released {
+        /// The id of the data directory that may take over immediately.
+        successor: String,
+        /// The result of `KeyTransfer::export`.
+        keys: Option<String>,
+    },
+    /// The successor has the keys, and takes over with this segment.
+    Accepted,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -416,37 +436,37 @@ impl Archive {
         Ok(self.get(DIFFERENCE).await?.map(|(at, _)| at))
     }
 
-    pub(crate) async fn put_pin(&self, name: &str, pin: &Pin) -> Result<()> {
-        let path = format!("pins/{name}");
+    /// Writes a small object of a collection, such as the pins. `name` is a hexadecimal id.
+    pub(crate) async fn put_in(&self, collection: &str, name: &str, head: &impl Serialize) -> Result<()> {
+        let path = format!("{collection}/{name}");
         Ok(self
             .storage
-            .put(&path, encode(&path, pin, &[])?, &self.never)
+            .put(&path, encode(&path, head, &[])?, &self.never)
             .await?)
     }
 
-    /// Returns all pins with their names. A pin is an object that protects the data of a running restore from
-    /// deletion.
-    pub(crate) async fn pins(&self) -> Result<Vec<(String, Pin)>> {
-        let mut pins = Vec::new();
-        for object in self.storage.list("pins", &self.never).await? {
+    /// Returns all objects of a collection with their names.
+    pub(crate) async fn all_in<T: DeserializeOwned>(&self, collection: &str) -> Result<Vec<(String, T)>> {
+        let mut all = Vec::new();
+        for object in self.storage.list(collection, &self.never).await? {
             // Skip temporary files, because a local directory also lists objects that are still being
             // written.
             let is_id = |name: &&str| name.bytes().all(|byte| byte.is_ascii_hexdigit());
-            if let Some(name) = object.path.strip_prefix("pins/").filter(is_id) {
-                pins.extend(
+            if let Some(name) = object.path.strip_prefix(&format!("{collection}/")).filter(is_id) {
+                all.extend(
                     self.get(&object.path)
                         .await?
-                        .map(|(pin, _)| (name.to_owned(), pin)),
+                        .map(|(head, _)| (name.to_owned(), head)),
                 );
             }
         }
-        Ok(pins)
+        Ok(all)
     }
 
-    pub(crate) async fn delete_pin(&self, name: &str) -> Result<()> {
+    pub(crate) async fn delete_in(&self, collection: &str, name: &str) -> Result<()> {
         Ok(self
             .storage
-            .delete(&[format!("pins/{name}")], &self.never)
+            .delete(&[format!("{collection}/{name}")], &self.never)
             .await?)
     }
 

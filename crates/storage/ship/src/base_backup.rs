@@ -1,7 +1,7 @@
 //! Maintains the leader's base backups: decides when a new one is due, writes it, and deletes the base
 //! backups and segments that the retention period no longer needs.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
@@ -16,6 +16,7 @@ use crate::archive_check::ArchiveCheck;
 use crate::error::{Error, Result};
 use crate::leader::AGAIN;
 use crate::pins::pinned_since;
+use crate::progress::ShippingProgress;
 
 const PART_BYTES: usize = 16 << 20;
 /// A new base backup is due when the log written since the last one exceeds both that backup's size and this
@@ -36,23 +37,6 @@ static DIFFERENCES: LazyLock<IntCounter> = LazyLock::new(|| {
         "Times that a base backup was started because a standby's data differed from the leader's.",
     )
 });
-
-/// The state that the writer of segments shares with the writer of base backups.
-pub(crate) struct ShippingProgress {
-    /// The number of the segment that is being written or will be written next.
-    pub next: AtomicU64,
-    /// Set to request a segment even if there are no new records.
-    pub needs_segment: AtomicBool,
-}
-
-impl ShippingProgress {
-    pub(crate) fn at(next: u64) -> Arc<ShippingProgress> {
-        Arc::new(ShippingProgress {
-            next: AtomicU64::new(next),
-            needs_segment: AtomicBool::new(false),
-        })
-    }
-}
 
 /// Writes and expires base backups in an endless loop.
 pub(crate) async fn keep(
@@ -118,7 +102,7 @@ impl BaseBackupManager {
             if checked.is_none_or(|at| at.elapsed() >= CHECK_INTERVAL.min(self.retention / 8)) {
                 if self.has_lost_objects(&bases, &newest).await? {
                     // The last segment may be among them, and a restore needs one to find the end of the log.
-                    self.progress.needs_segment.store(true, Ordering::SeqCst);
+                    self.progress.request_segment();
                     return Ok(());
                 }
                 if let Some(at) = self.archive.reported_difference().await?

@@ -3,7 +3,6 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -11,23 +10,15 @@ use futures::{StreamExt, stream};
 use ilmenite_embedded::{EmbeddedOptions, LogPosition, Replica, ReplicaCondition};
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_store::Timestamp;
-use tokio::sync::Notify;
 
 use crate::archive::{Archive, Manifest, Segment, segment_path, unpack};
+use crate::blocking;
 use crate::error::{Error, Result};
-use crate::leader::{AGAIN, Leader, known_writer, writer};
 use crate::pins::pinned;
-use crate::{ShipOptions, blocking};
 
 /// The number of base backup parts that are fetched concurrently. `SEGMENTS_AHEAD` is the same for segments.
 const PARTS_AHEAD: usize = 4;
 const SEGMENTS_AHEAD: usize = 16;
-/// The interval at which a standby logs its progress and checks whether the archive has later segments
-/// although the next one is missing.
-const REVIEW: Duration = Duration::from_secs(30);
-/// The duration from which a poll counts as an outage of the archive, because its requests were probably
-/// retried.
-const SLOW_POLL: Duration = Duration::from_millis(500);
 
 /// A replica's directory, shared with the blocking threads that apply records. Only one thread uses it at a
 /// time.
@@ -50,27 +41,29 @@ impl ReplicaDirectory {
     }
 }
 
-struct Follower {
-    archive: Archive,
+pub(crate) struct Follower {
+    pub archive: Archive,
     directory: Arc<ReplicaDirectory>,
-    position: Option<LogPosition>,
+    pub position: Option<LogPosition>,
     /// All commits up to this timestamp have been applied.
-    until: Timestamp,
+    pub until: Timestamp,
     /// The number of the next segment to read. `last` is the header of the segment before it.
-    next: u64,
-    last: Option<Segment>,
+    pub next: u64,
+    pub last: Option<Segment>,
+    /// The replica is known to have the records of all segments before this one.
+    pub known_segments: u64,
 }
 
 /// The reason why the follower stopped applying segments.
 #[derive(PartialEq)]
-enum ApplyOutcome {
+pub(crate) enum ApplyOutcome {
     OfLog,
     /// The target timestamp was reached.
     Reached,
 }
 
 impl Follower {
-    async fn open(archive: Archive, path: &Path, options: &EmbeddedOptions) -> Result<Follower> {
+    pub(crate) async fn open(archive: Archive, path: &Path, options: &EmbeddedOptions) -> Result<Follower> {
         let mut follower = Follower {
             archive,
             directory: Arc::new(ReplicaDirectory {
@@ -82,12 +75,13 @@ impl Follower {
             until: Timestamp::ZERO,
             next: 0,
             last: None,
+            known_segments: 0,
         };
         follower.load_position().await?;
         Ok(follower)
     }
 
-    async fn load_position(&mut self) -> Result<()> {
+    pub(crate) async fn load_position(&mut self) -> Result<()> {
         self.position = self.with(|replica| Ok(replica.position())).await?;
         Ok(())
     }
@@ -108,7 +102,7 @@ impl Follower {
         .await
     }
 
-    async fn reached(&mut self, position: LogPosition, ts: Timestamp) -> Result<()> {
+    pub(crate) async fn reached(&mut self, position: LogPosition, ts: Timestamp) -> Result<()> {
         self.with(move |replica| Ok(replica.reached(position, ts)?))
             .await?;
         self.position = Some(position);
@@ -164,7 +158,7 @@ impl Follower {
 
     /// Applies the available segments up to the timestamp `until`, fetching `ahead` segments concurrently. If
     /// `ahead` is 1, at most one segment is applied.
-    async fn apply_segments(&mut self, until: Timestamp, ahead: usize) -> Result<ApplyOutcome> {
+    pub(crate) async fn apply_segments(&mut self, until: Timestamp, ahead: usize) -> Result<ApplyOutcome> {
         let archive = self.archive.clone();
         let segments = stream::iter(self.next..).map(|number| archive.segment(number));
         let mut segments = segments.buffered(ahead);
@@ -213,8 +207,12 @@ impl Follower {
         })
     }
 
+    pub(crate) async fn condition(&self) -> Result<ReplicaCondition> {
+        self.with(|replica| Ok(replica.condition())).await
+    }
+
     /// Closes the replica's data directory.
-    async fn close(self) -> Result<()> {
+    pub(crate) async fn close(self) -> Result<()> {
         blocking(move || {
             drop(self.directory);
             Ok(())
@@ -282,203 +280,20 @@ pub fn restore<'a>(
     })
 }
 
-fn time_text(ts: Timestamp) -> String {
+pub(crate) fn time_text(ts: Timestamp) -> String {
     let time = jiff::Timestamp::from_millisecond(ts.millis() as i64);
     time.map_or_else(|_| "an invalid time".into(), |time| time.to_string())
 }
 
-/// A replica that follows the archived log until it is promoted to leader.
-pub struct Standby {
-    path: PathBuf,
-    options: EmbeddedOptions,
-    ship: ShipOptions,
-    /// Notified to request a manual failover.
-    told: Arc<Notify>,
-}
-
-/// The state that a standby uses to decide when to take over from the leader.
-struct LeaderMonitor {
-    /// The time at which the standby last saw a new segment. It moves forward by the time for which the
-    /// archive was unavailable, because the leader could not renew its lease then either.
-    quiet_since: Instant,
-    /// Whether the previous poll has failed.
-    has_failed: bool,
-    reviewed: Option<Instant>,
-    is_told: bool,
-}
-
-impl Standby {
-    pub fn new(path: &Path, options: EmbeddedOptions, ship: ShipOptions) -> Standby {
-        Standby {
-            path: path.to_owned(),
-            options,
-            ship,
-            told: Arc::default(),
-        }
-    }
-
-    /// Returns a handle that forces a failover when notified, even if the leader has no lease or is still
-    /// running.
-    pub fn failover_trigger(&self) -> Arc<Notify> {
-        self.told.clone()
-    }
-
-    /// Follows the log until the leader's lease expires or a failover is requested, then takes over. If this
-    /// directory wrote the last segment, it becomes the leader immediately. Fails with `Refused` if the
-    /// directory contains other data.
-    pub async fn lead(self) -> Result<Leader> {
-        Archive::new(&self.ship.storage).probe().await?;
-        let archive = Archive::new(&self.ship.segment_storage());
-        let last = archive.last_segment().await?;
-        if last.is_none_or(|last| Some(last.writer) != known_writer(&self.path)) {
-            let opened = Follower::open(archive, &self.path, &self.options).await;
-            let mut follower = opened.map_err(|error| match error {
-                Error::Store(ilmenite_store::Error::Invalid(reason)) => Error::Refused(format!(
-                    "{reason}. This directory did not write the end of the archived log, so it may have \
-                     commits that the log lacks. Move it away to start a standby"
-                )),
-                error => error,
-            })?;
-            self.follow(&mut follower).await?;
-            follower.close().await?;
-        }
-        Leader::open(&self.path, self.options, &self.ship).await
-    }
-
-    /// Applies segments until this directory has taken over the log.
-    async fn follow(&self, follower: &mut Follower) -> Result<()> {
-        let name = writer(&self.path)?;
-        let mut watch = LeaderMonitor {
-            quiet_since: Instant::now(),
-            has_failed: false,
-            reviewed: None,
-            is_told: false,
-        };
-        tracing::info!(
-            log = follower.archive.place(),
-            "standby: following the archived log"
-        );
-        let mut attempts = AGAIN.begin();
-        loop {
-            let pause = match self.look(follower, &mut watch, &name).await {
-                Ok(None) => return Ok(()),
-                Ok(Some(pause)) => {
-                    attempts = AGAIN.begin();
-                    pause
-                }
-                Err(error @ Error::Refused(_)) => return Err(error),
-                Err(error) => {
-                    tracing::warn!(%error, "standby: cannot follow the archived log; retrying");
-                    (watch.reviewed, watch.has_failed) = (None, true);
-                    attempts.record_failure().unwrap_or_default()
-                }
-            };
-            watch.is_told |= tokio::time::timeout(pause, self.told.notified()).await.is_ok();
-        }
-    }
-
-    /// Polls the log once, and takes over if a failover is due. Returns the delay before the next poll, or
-    /// `None` after taking over.
-    async fn look(
-        &self,
-        follower: &mut Follower,
-        watch: &mut LeaderMonitor,
-        name: &str,
-    ) -> Result<Option<Duration>> {
-        if watch.has_failed {
-            // A reopened replica can be ahead of the position that it last reported.
-            follower.load_position().await?;
-        }
-        let (before, began) = (follower.next, Instant::now());
-        let is_astray = |last: &Segment| follower.position.is_none_or(|at| at.timeline != last.to.timeline);
-        let reviews = watch.reviewed.is_none_or(|at| at.elapsed() >= REVIEW)
-            || follower.last.as_ref().is_none_or(is_astray);
-        if reviews {
-            review(follower).await?;
-            watch.reviewed = Some(Instant::now());
-        } else {
-            follower.apply_segments(Timestamp::MAX, 1).await?;
-        }
-        if std::mem::take(&mut watch.has_failed) {
-            watch.quiet_since = Instant::now();
-        } else if began.elapsed() >= SLOW_POLL {
-            watch.quiet_since += began.elapsed();
-        }
-        if follower.next != before {
-            watch.quiet_since = Instant::now();
-            // Keep catching up, unless a failover was requested. A manual failover does not wait for the
-            // leader to go idle.
-            if !watch.is_told {
-                return Ok(Some(Duration::ZERO));
-            }
-        }
-        let (Some(last), Some(at)) = (follower.last.clone(), follower.position) else {
-            return Ok(Some(self.ship.interval));
-        };
-        // Add 25% to the lease to allow for clock drift.
-        let lease = last
-            .lease_ms
-            .map(|lease_ms| Duration::from_millis(lease_ms + lease_ms / 4));
-        let left = lease.map(|lease| lease.saturating_sub(watch.quiet_since.elapsed()));
-        if last.writer != name {
-            if !watch.is_told && left != Some(Duration::ZERO) {
-                return Ok(Some(self.ship.interval.min(left.unwrap_or(Duration::MAX))));
-            }
-            if !reviews {
-                // Check the archive's base backups (`review`) before taking over, because the leader may have
-                // restarted the log after a gap, in which case a new base backup must be loaded first.
-                watch.reviewed = None;
-                return Ok(Some(Duration::ZERO));
-            }
-            let claim = Segment {
-                number: last.number + 1,
-                epoch: last.epoch + 1,
-                writer: name.to_owned(),
-                from: at,
-                to: at,
-                until: follower.until,
-                batches_end: None,
-                // Announce a longer lease in the segment that claims the log, so that other standbys give
-                // this node time to open its store.
-                lease_ms: lease.map(|lease| (lease + OPENING).as_millis() as u64),
-            };
-            let object = Archive::encode_segment(&claim, &[])?;
-            if !follower.archive.append(claim.number, object, false).await? {
-                watch.reviewed = None;
-                return Ok(Some(Duration::ZERO));
-            }
-        }
-        // Wait for the rest of the old lease. A running leader stops when its next segment write fails or
-        // when its lease expires.
-        tokio::time::sleep(left.unwrap_or_default()).await;
-        // The old leader may have issued timestamps until its lease expired, so skip past them.
-        let passed = last
-            .until
-            .max(follower.until)
-            .plus(Duration::from_millis(last.lease_ms.unwrap_or(0)));
-        follower
-            .reached(at, if last.writer == name { last.until } else { passed })
-            .await?;
-        tracing::warn!(
-            with_commits_until = time_text(follower.until),
-            "standby: taking over"
-        );
-        Ok(None)
-    }
-}
-
-/// The maximum time between taking over and writing the first segment as the leader.
-const OPENING: Duration = Duration::from_secs(30);
-
 /// Brings the replica up to the end of the log. Applies segments if they continue from the replica's
 /// position. Otherwise, or if that repairs the replica, it loads the newest base backup first.
-async fn review(follower: &mut Follower) -> Result<()> {
+pub(crate) async fn review(follower: &mut Follower) -> Result<()> {
     let (bases, last) = follower.archive.extent().await?;
     let (Some(newest), Some(last)) = (bases.last(), last) else {
         tracing::info!("standby: the log archive has no base backup yet");
         return Ok(());
     };
-    let condition = follower.with(|replica| Ok(replica.condition())).await?;
+    let condition = follower.condition().await?;
     let at = follower.position.filter(|_| !newest.repairs(condition));
     // Find the newest base backup whose log position the replica has already reached. Its manifest gives the
     // segment number to resume from.
@@ -486,7 +301,9 @@ async fn review(follower: &mut Follower) -> Result<()> {
         .iter()
         .rfind(|base| at.is_some_and(|at| at.has_reached(base.position)));
     match passed.filter(|passed| passed.position.timeline == newest.position.timeline) {
-        Some(passed) if follower.last.is_none() => follower.next = passed.first_segment,
+        Some(passed) if follower.last.is_none() => {
+            follower.next = passed.first_segment.max(follower.known_segments)
+        }
         Some(_) => {}
         None => follower.load(newest).await?,
     }
@@ -496,7 +313,7 @@ async fn review(follower: &mut Follower) -> Result<()> {
         Ok(_) if follower.next <= last.number => format!("'{}' is missing", segment_path(follower.next)),
         applied => {
             applied?;
-            let condition = follower.with(|replica| Ok(replica.condition())).await?;
+            let condition = follower.condition().await?;
             if let ReplicaCondition::DiffersAt(at) = condition
                 && !newest.repairs(condition)
                 && let Err(error) = follower.archive.report_difference(at).await

@@ -1,24 +1,27 @@
 //! The leader: claims the log archive for a store and ships the store's log as segments.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use ilmenite_base::metrics::{IntGauge, gauge};
-use ilmenite_base::{RetryPolicy, clock, disk, rng};
+use ilmenite_base::{RetryPolicy, clock};
 use ilmenite_embedded::{
-    EmbeddedOptions, EmbeddedStore, LogOptions, LogPosition, LogRecords, MIN_DISK_STALL, ShippedLog,
-    StoreLog, log_directory,
+    EmbeddedOptions, EmbeddedStore, LogOptions, LogPosition, LogRecords, MIN_DISK_STALL, ShippedLog, StoreLog,
 };
 use ilmenite_objstore::RetryEvent;
 use ilmenite_store::{Store, Timestamp};
+use tokio::sync::{Mutex, mpsc};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::archive::{Archive, Segment};
-use crate::base_backup::ShippingProgress;
+use crate::archive::{Archive, Handover, Segment};
+use crate::directory::{Demotion, has_written, note_epoch, writer};
 use crate::error::{Error, Result};
+use crate::progress::ShippingProgress;
+use crate::reports::StandbyWatch;
+use crate::switchover::{self, PreparedSwitchover};
 use crate::{ShipOptions, base_backup, blocking};
 
 /// The retry policy for object store requests. It retries forever, because every caller that waits on
@@ -48,52 +51,15 @@ static WAITING_BYTES: LazyLock<IntGauge> = LazyLock::new(|| {
 /// An open store that ships its log to the archive.
 pub struct Leader {
     pub store: Arc<EmbeddedStore>,
-    log: StoreLog,
-    fenced: CancellationToken,
+    pub(crate) path: PathBuf,
+    pub(crate) options: ShipOptions,
+    pub(crate) log: StoreLog,
+    pub(crate) progress: Arc<ShippingProgress>,
+    pub(crate) fenced: CancellationToken,
+    /// Cancelled when the last segment of a switchover is stored.
+    pub(crate) released: CancellationToken,
+    pub(crate) switchovers: Mutex<mpsc::Receiver<PreparedSwitchover>>,
     _shipping: AbortOnDropHandle<()>,
-}
-
-/// The name of the file that stores the id with which this data directory signs its log segments. The `EPOCH`
-/// file stores the directory's last leader epoch, a counter that increases with every restart and failover.
-const WRITER: &str = "writer";
-const EPOCH: &str = "epoch";
-
-/// Returns the writer id that the data directory puts in its segments, if it has one.
-pub(crate) fn known_writer(path: &Path) -> Option<String> {
-    noted(path, WRITER)
-}
-
-/// Returns the data directory's writer id, creating one if necessary. The caller must have the directory
-/// open.
-pub(crate) fn writer(path: &Path) -> Result<String> {
-    known_writer(path).map_or_else(|| note(path, WRITER, rng::hex_id()), Ok)
-}
-
-/// Returns whether this data directory wrote the segment. An outdated copy of the directory does not count:
-/// it has the same writer id, but an older epoch if the original has restarted since the copy was made.
-fn has_written(path: &Path, segment: &Segment) -> bool {
-    let epoch = noted(path, EPOCH).and_then(|epoch| epoch.parse::<u64>().ok());
-    known_writer(path).as_ref() == Some(&segment.writer) && epoch.is_none_or(|epoch| epoch >= segment.epoch)
-}
-
-fn noted(path: &Path, name: &str) -> Option<String> {
-    std::fs::read_to_string(log_directory(path).join(name)).ok()
-}
-
-/// Writes `text` atomically and durably to the file `name` in the store's log directory.
-fn note(path: &Path, name: &str, text: String) -> Result<String> {
-    let directory = log_directory(path);
-    let write = || {
-        let new = directory.join(format!("{name}.new"));
-        std::fs::create_dir_all(&directory)?;
-        std::fs::write(&new, &text)?;
-        std::fs::File::open(&new)?.sync_all()?;
-        std::fs::rename(new, directory.join(name))?;
-        disk::sync_directory(&directory)?;
-        disk::sync_directory(path)
-    };
-    write().map_err(|e| ilmenite_store::Error::Io(format!("{}: {e}", path.display())))?;
-    Ok(text)
 }
 
 impl Leader {
@@ -119,6 +85,7 @@ impl Leader {
                 batches_end: last.batches_end.unwrap_or(last.to.offset),
             }),
         });
+        Demotion::clear(path)?;
         let directory = path.to_owned();
         let store = Arc::new(blocking(move || Ok(EmbeddedStore::open(directory, options)?)).await?);
         let no_log =
@@ -138,18 +105,33 @@ impl Leader {
             epoch: last.as_ref().map_or(1, |last| last.epoch + 1),
             progress: ShippingProgress::at(last.map_or(0, |last| last.number + 1)),
             began: None,
+            released: CancellationToken::new(),
         };
-        log.show(|shown| (shown.archive_uri, shown.epoch) = (archive.place().to_owned(), shipper.epoch));
+        log.show(|shown| {
+            (shown.archive_uri, shown.epoch) = (archive.place().to_owned(), shipper.epoch);
+            shown.writer.clone_from(&shipper.writer);
+        });
         // Persist the new epoch before writing any segment with it.
-        note(path, EPOCH, shipper.epoch.to_string())?;
+        note_epoch(path, shipper.epoch)?;
         shipper.ship().await?;
-        let fenced = CancellationToken::new();
-        let shipping = AbortOnDropHandle::new(tokio::spawn(shipper.run(fenced.clone())));
+        let (fenced, (prepared, switchovers)) = (CancellationToken::new(), mpsc::channel(1));
+        let watch = StandbyWatch::new(log.clone(), ship.clone());
+        let watching = switchover::serve(
+            log.switchover_requests(),
+            watch,
+            shipper.progress.clone(),
+            prepared,
+        );
         let leader = Leader {
             store,
+            path: path.to_owned(),
+            options: ship.clone(),
             log,
-            fenced,
-            _shipping: shipping,
+            progress: shipper.progress.clone(),
+            fenced: fenced.clone(),
+            released: shipper.released.clone(),
+            switchovers: Mutex::new(switchovers),
+            _shipping: AbortOnDropHandle::new(tokio::spawn(shipper.run(watching, fenced))),
         };
         if ship.sync {
             // Wait for the first base backup, because no commit can be acknowledged without one.
@@ -188,10 +170,12 @@ struct Shipper {
     progress: Arc<ShippingProgress>,
     /// The time at which the last successful segment write started.
     began: Option<Instant>,
+    released: CancellationToken,
 }
 
 impl Shipper {
-    async fn run(mut self, fenced: CancellationToken) {
+    /// Runs the leader's tasks until it is fenced or has released the log. `watching` monitors the standbys.
+    async fn run(mut self, watching: impl Future<Output = ()>, fenced: CancellationToken) {
         let (archive, log) = (Archive::new(&self.options.storage), self.log.clone());
         let keeping = base_backup::keep(
             archive,
@@ -203,6 +187,10 @@ impl Shipper {
             () = self.keep_shipping() => {}
             () = keeping => {}
             () = count(&log) => {}
+            () = watching => {}
+        }
+        if self.released.is_cancelled() {
+            return;
         }
         tracing::error!("{}", Error::Fenced);
         log.show(|shown| shown.error = Some(Error::Fenced.to_string()));
@@ -218,8 +206,8 @@ impl Shipper {
             .max(MIN_DISK_STALL)
     }
 
-    /// Ships segments until this leader is fenced. While its disk does not work, it ships only the remaining
-    /// records, so that the lease expires.
+    /// Ships segments until this leader is fenced or has released the log. While its disk does not work, it
+    /// ships only the remaining records, so that the lease expires.
     async fn keep_shipping(&mut self) {
         let idle = self.options.lease.map_or(IDLE, |lease| lease / RENEWALS);
         let mut is_renewing = true;
@@ -232,7 +220,13 @@ impl Shipper {
             };
             // The timeout is not an error. Check for new records both when immediate shipping is requested
             // and when the pause ends.
-            let _ = tokio::time::timeout(self.options.interval.min(renewal), self.log.wanted()).await;
+            let wanted = async {
+                tokio::select! {
+                    () = self.log.wanted() => {}
+                    () = self.progress.segment_requested() => {}
+                }
+            };
+            let _ = tokio::time::timeout(self.options.interval.min(renewal), wanted).await;
             let disk = self.log.check_disk(self.stall_limit());
             if let Err(error) = &disk {
                 self.log.show(|shown| shown.error = Some(error.to_string()));
@@ -247,6 +241,7 @@ impl Shipper {
             let mut more = is_due || self.log.shipped_to() != self.log.end();
             while more {
                 more = match self.ship().await {
+                    Ok(_) if self.released.is_cancelled() => return,
                     Ok(more) => more,
                     Err(Error::Fenced) => return,
                     Err(error) => {
@@ -280,6 +275,8 @@ impl Shipper {
     /// Writes one segment and returns whether more records are waiting. Fails with `Fenced` if another store
     /// has taken over. After any other error, the segment counts as not written.
     async fn ship(&mut self) -> Result<bool> {
+        // Read the step first, because the last segment must cover all timestamps up to the store's closing.
+        let handover = self.progress.handover();
         let (records, is_disk_working) = self.read().await?;
         let renews = is_disk_working || self.began.is_none();
         if !renews && records.bytes.is_empty() {
@@ -300,6 +297,7 @@ impl Shipper {
                 until: records.until,
                 batches_end: Some(records.batches_end),
                 lease_ms: lease.map(|lease| lease.as_millis() as u64),
+                handover,
             };
             let object = Archive::encode_segment(&segment, &records.bytes)?;
             Ok((segment, object, records.more))
@@ -332,6 +330,9 @@ impl Shipper {
         }
         self.log.show(|shown| shown.error = None);
         ilmenite_base::off_the_runtime(|| self.log.shipped(segment.to, segment.until));
+        if let Some(Handover::Released { .. }) = segment.handover {
+            self.released.cancel();
+        }
         Ok(more)
     }
 }

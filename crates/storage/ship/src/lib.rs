@@ -7,7 +7,9 @@
 //! - `base_backup` writes base backups and deletes data that is older than the retention period.
 //! - `archive_check` detects objects that have disappeared from the archive.
 //! - `pins` protect data from deletion while a restore reads it.
-//! - `follower` applies base backups and segments to a replica.
+//! - `follower` applies base backups and segments to a replica, and `standby` decides when it takes over.
+//! - `reports` lets the leader monitor its standbys, and `switchover` hands its role over to one of them.
+//! - `directory` holds the small files that record a data directory's role.
 //!
 //! **Fencing.** A segment is written with a conditional put, which fails if the segment number is taken. A
 //! node becomes the leader by writing the next segment with a higher epoch. The old leader's next put then
@@ -21,21 +23,31 @@
 mod archive;
 mod archive_check;
 mod base_backup;
+mod directory;
 mod error;
 mod follower;
 mod leader;
 mod pins;
+mod progress;
+mod reports;
+mod standby;
+mod switchover;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use ilmenite_objstore::ObjectStorage;
 
+pub use directory::Demotion;
 pub use error::{Error, Result};
-pub use follower::{Standby, restore};
+pub use follower::restore;
 pub use leader::Leader;
 pub use pins::{pinned, pinned_since};
+pub use reports::StandbyMonitor;
+pub use standby::Standby;
+pub use switchover::{KeyTransfer, PreparedSwitchover};
 
 /// The fraction of the lease after which a stalled request is repeated. A renewal starts with three quarters
 /// of the lease left, which leaves time for two repetitions.
@@ -44,7 +56,7 @@ const HEDGES_PER_LEASE: u32 = 8;
 const MIN_HEDGE_DELAY: Duration = Duration::from_millis(100);
 const MAX_HEDGE_DELAY: Duration = Duration::from_secs(2);
 
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct ShipOptions {
     pub storage: ObjectStorage,
     /// Whether a commit is acknowledged only after it has been shipped to the object store.
@@ -58,6 +70,13 @@ pub struct ShipOptions {
     pub retention: Duration,
     /// The maximum size of the unshipped log that is buffered on the store's disk.
     pub spool_bytes: u64,
+    /// The name under which a standby reports to its leader.
+    pub name: String,
+    /// Whether the process writes a binary log. A leader with one switches over only to such a standby, because any
+    /// other would delete that log.
+    pub log_bin: bool,
+    /// The keys that a switchover passes on, if the process has any outside the store.
+    pub keys: Option<Arc<dyn KeyTransfer>>,
 }
 
 impl ShipOptions {
@@ -69,6 +88,9 @@ impl ShipOptions {
             lease: None,
             retention: Duration::from_secs(7 * 24 * 3600),
             spool_bytes: 4 << 30,
+            name: ilmenite_base::host::name(),
+            log_bin: false,
+            keys: None,
         }
     }
 

@@ -13,6 +13,7 @@ use ilmenite_store::Timestamp;
 use crate::archive::{Archive, Pin};
 use crate::error::Result;
 
+const PINS: &str = "pins";
 const RENEWAL: Duration = Duration::from_secs(300);
 /// A restore pin protects data from deletion while its last renewal is within this duration of the wall
 /// clock. An abandoned pin therefore expires, and clock skew of almost this duration is tolerated.
@@ -28,7 +29,7 @@ pub async fn pinned<T>(storage: &ObjectStorage, since: Timestamp, restore: impl 
     let renewing = async {
         loop {
             let renewed_ms = clock::wall_ms();
-            if let Err(error) = archive.put_pin(&name, &Pin { since, renewed_ms }).await {
+            if let Err(error) = archive.put_in(PINS, &name, &Pin { since, renewed_ms }).await {
                 tracing::warn!(%error, "cannot write the restore pin, which marks a restore as in progress; the retention \
                      policy may delete the data being restored");
             }
@@ -41,7 +42,7 @@ pub async fn pinned<T>(storage: &ObjectStorage, since: Timestamp, restore: impl 
         restored = restore => restored,
     };
     // If the deletion fails, the pin expires later.
-    drop(tokio::time::timeout(PATIENCE, archive.delete_pin(&name)).await);
+    drop(tokio::time::timeout(PATIENCE, archive.delete_in(PINS, &name)).await);
     restored
 }
 
@@ -49,10 +50,10 @@ pub async fn pinned<T>(storage: &ObjectStorage, since: Timestamp, restore: impl 
 /// Also deletes expired pins.
 pub async fn pinned_since(storage: &ObjectStorage) -> Result<Timestamp> {
     let (archive, mut since) = (Archive::new(storage), Timestamp::MAX);
-    for (name, pin) in archive.pins().await? {
+    for (name, pin) in archive.all_in::<Pin>(PINS).await? {
         match Duration::from_millis(clock::wall_ms().abs_diff(pin.renewed_ms)) < LIFE {
             true => since = since.min(pin.since),
-            false => archive.delete_pin(&name).await?,
+            false => archive.delete_in(PINS, &name).await?,
         }
     }
     Ok(since)

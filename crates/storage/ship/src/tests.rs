@@ -486,7 +486,7 @@ async fn retention_keeps_data_that_a_restore_is_reading() {
         renewed_ms: 0,
     };
     crate::archive::Archive::new(&storage)
-        .put_pin("0", &stale)
+        .put_in("pins", "0", &stale)
         .await
         .unwrap();
     restoring.await.unwrap();

@@ -196,6 +196,10 @@ pub trait Scan: Send {
     async fn next_batch(&mut self, batch: &mut KvBatch) -> Result<bool>;
 }
 
+/// A commit with a `max_commit_ts` gets a timestamp at most this long after one that its process has seen, however
+/// late its request arrives. A process that has exited therefore changes nothing after that time.
+pub const COMMIT_WINDOW: std::time::Duration = std::time::Duration::from_secs(1);
+
 /// The conflict check that a key must pass for its mutation to commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Check {
@@ -383,6 +387,9 @@ pub struct LogShippingStatus {
     pub error: Option<String>,
     /// A description of the newest object within the retention period that is missing from the archive.
     pub gap: Option<String>,
+    /// The id of the data directory.
+    pub writer: String,
+    pub standbys: Vec<crate::StandbyStatus>,
 }
 
 impl LogShippingStatus {
@@ -634,6 +641,21 @@ pub trait Store: Send + Sync + 'static {
     /// process.
     fn shipping(&self) -> Option<LogShippingStatus> {
         None
+    }
+
+    /// Returns the store's standbys, or `None` if it does not ship its log.
+    async fn group(&self) -> Result<Option<crate::StoreGroup>> {
+        Ok(self.shipping().map(|shipping| crate::StoreGroup {
+            leader_id: shipping.writer,
+            epoch: shipping.epoch,
+            standbys: shipping.standbys,
+        }))
+    }
+
+    /// Begins to hand the store's role over to a standby. Fails with `Invalid`, and changes nothing, unless a
+    /// standby has caught up.
+    async fn begin_switchover(&self) -> Result<crate::Switchover> {
+        Err(crate::Switchover::unavailable())
     }
 
     /// Returns `false` if the engine runs in this process, and its disk has failed or does not respond. This

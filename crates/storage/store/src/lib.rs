@@ -33,6 +33,7 @@ mod read_log;
 pub mod rows;
 mod scan_diff;
 mod spill;
+mod standby;
 mod txn;
 mod validation;
 
@@ -57,6 +58,7 @@ pub use scan_diff::{KeyChange, ScanDiff};
 pub use spill::{
     FallibleIter, HeldLock, SpillDir, SpillFile, SpillSupport, SpilledLocks, SpilledWrites, join_sorted,
 };
+pub use standby::{StandbyState, StandbyStatus, StoreGroup, Switchover};
 pub use txn::{
     CommitOptions, Locker, ReadMark, Savepoint, SuspendedStatement, Transaction, TxnMode, run_txn,
 };

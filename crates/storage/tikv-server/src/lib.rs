@@ -9,7 +9,7 @@
 //! The main modules are:
 //! - `pd`, `tikv`, `import` and `debug_services`: the PD, transactional, SST import, debug and fault
 //!   injection services.
-//! - `change_feed`: the change data capture service.
+//! - `change_feed`: the change data capture service. `admin`: standbys and switchovers.
 //! - `region_request`: the handling that all region requests share.
 //! - `convert`: conversion between protocol messages and the embedded engine's types.
 //! - `cluster`, `regions` and `ids`: the shared state, the region map and the ID allocator.
@@ -17,6 +17,7 @@
 //! - `faults` and `lock_records`: simulated failures for tests.
 //! - `assertions`: the requests on which a real TiKV panics.
 
+mod admin;
 mod assertions;
 mod change_feed;
 mod cluster;
@@ -48,6 +49,7 @@ use ilmenite_embedded::EmbeddedStore;
 use ilmenite_proto::cdcpb::change_data_server::ChangeDataServer;
 use ilmenite_proto::debugpb::debug_server::DebugServer;
 use ilmenite_proto::ilmenitepb::ilmenite_server::IlmeniteServer;
+use ilmenite_proto::ilmenitepb::store_admin_server::StoreAdminServer;
 use ilmenite_proto::import_sstpb::import_sst_server::ImportSstServer;
 use ilmenite_proto::pdpb::pd_server::PdServer;
 use ilmenite_proto::tikvpb::tikv_server::TikvServer;
@@ -242,6 +244,7 @@ async fn serve(
             cluster: cluster.clone(),
             stopped: stopped.clone(),
         })))
+        .add_service(StoreAdminServer::new(admin::AdminService(cluster.clone())))
         .add_service(DebugServer::new(debug_services::DebugService(cluster.clone())))
         .add_service(IlmeniteServer::new(debug_services::IlmeniteService(cluster)))
         .serve_with_incoming_shutdown(connections, until_stopped(stopped))

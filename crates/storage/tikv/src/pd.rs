@@ -6,6 +6,7 @@
 
 mod core;
 mod message;
+mod store_admin;
 mod tso;
 
 use std::sync::Arc;

@@ -294,6 +294,14 @@ impl Store for TikvStore {
         self.gc.refresh().await
     }
 
+    async fn group(&self) -> Result<Option<ilmenite_store::StoreGroup>> {
+        self.cluster().pd.group().await
+    }
+
+    async fn begin_switchover(&self) -> Result<ilmenite_store::Switchover> {
+        self.cluster().pd.begin_switchover().await
+    }
+
     async fn close(&self) -> Result<()> {
         let cluster = self.cluster();
         cluster.stop.cancel();

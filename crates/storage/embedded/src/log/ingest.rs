@@ -74,8 +74,8 @@ impl<'a> LoggedIngest<'a> {
     /// Writes the row for an ingest with these first and last entry keys, after all entries are appended. The
     /// caller must sync the journal before it attaches the SSTs.
     pub(crate) fn prepare_attachment(&mut self, keyspace: &str, first: &[u8], last: &[u8]) -> Result<()> {
-        // The entries were dropped if the disk has failed.
-        self.log.health.check()?;
+        // The entries were dropped if the disk has failed or the log is sealed.
+        self.log.check_appendable()?;
         let mut bounds = self.record(keyspace);
         bounds.entry(first, last);
         let end = self.log.state.lock().end;

@@ -80,6 +80,8 @@ pub(crate) fn open(keyspaces: &Keyspaces, options: Option<LogOptions>) -> Result
         wake_committer: Condvar::new(),
         opened: Instant::now(),
         lease_end_ms: AtomicU64::new(u64::MAX),
+        switchover_requests: Default::default(),
+        is_sealed: false.into(),
     };
     for ingest in interrupted {
         ingest.resolve(keyspaces, &log)?;

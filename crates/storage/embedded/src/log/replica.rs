@@ -55,7 +55,7 @@ pub enum ReplicaCondition {
 }
 
 impl ReplicaCondition {
-    fn encode(self) -> Vec<u8> {
+    pub(super) fn encode(self) -> Vec<u8> {
         match self {
             ReplicaCondition::Suspect => Vec::new(),
             ReplicaCondition::Sound => vec![1],

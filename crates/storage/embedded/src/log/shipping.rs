@@ -29,8 +29,8 @@ pub struct LogRecords {
 /// A handle to a store's replication log, for use by the log shipper.
 #[derive(Clone)]
 pub struct StoreLog {
-    core: Arc<Core>,
-    log: Arc<Log>,
+    pub(super) core: Arc<Core>,
+    pub(super) log: Arc<Log>,
 }
 
 impl EmbeddedStore {

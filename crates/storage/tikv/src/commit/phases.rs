@@ -199,7 +199,8 @@ impl CommitPhases {
             min_commit_ts: plan.min_commit_ts.0,
             try_one_pc: one_phase,
             max_commit_ts: match (one_phase, plan.max_commit_ts()) {
-                (true, Some(ts)) => ts.0,
+                // Beyond this limit, the store only prewrites, and the commit continues with its second phase.
+                (true, Some(ts)) => ts.min(plan.min_commit_ts.plus(ilmenite_store::COMMIT_WINDOW)).0,
                 _ => 0,
             },
             ..PrewriteRequest::default()

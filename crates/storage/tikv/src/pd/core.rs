@@ -22,7 +22,7 @@ use crate::options::TikvOptions;
 use crate::transport::Channel;
 
 /// The timeout of one call to a PD member. A healthy member responds within milliseconds.
-const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// The minimum interval between two leader discoveries.
 const REDISCOVER_INTERVAL: Duration = Duration::from_millis(100);
 /// The delay between attempts to make the initial connection to PD.
