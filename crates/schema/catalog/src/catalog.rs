@@ -61,6 +61,9 @@ pub struct CatalogConfig {
     /// An id for the node's local storage and its contents, or empty if the node has none. The id survives a
     /// process restart. It changes when the machine reboots, because a reboot may lose local files.
     pub local_id: String,
+    /// The identity of a file lock that this process holds until it exits, or empty if it has none. Another node with
+    /// the same identity has therefore exited.
+    pub process_lock: String,
     /// The number of subtasks that the node can run concurrently.
     pub slots: u32,
     /// The lease duration: how long the node may be unreachable before other nodes proceed without it.
@@ -92,6 +95,7 @@ impl CatalogConfig {
             version: env!("CARGO_PKG_VERSION").into(),
             service_scope: String::new(),
             local_id: String::new(),
+            process_lock: String::new(),
             slots: 1,
             lease: Self::DEFAULT_LEASE,
             alone: false,
@@ -228,6 +232,9 @@ impl Catalog {
                     return Err(e);
                 }
                 tracing::warn!(error = %e, "failed to join the cluster; retrying");
+            }
+            if let Err(e) = catalog.end_leases_of_predecessors().await {
+                tracing::warn!(error = %e, "failed to end the lease of this node's previous run; it will expire");
             }
             if let Err(e) = catalog.campaign().await {
                 tracing::warn!(error = %e, "DDL owner election failed; retrying");

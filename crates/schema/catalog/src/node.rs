@@ -18,8 +18,8 @@ use futures::future::BoxFuture;
 use ilmenite_base::json_codec;
 use ilmenite_store::rows::{self, encode};
 use ilmenite_store::{
-    Check, CommitOptions, Durability, Error as StoreError, ScanOptions, StoreRef, StoreResourceUsage,
-    Timestamp, Transaction, TxnMode, run_txn,
+    COMMIT_WINDOW, Check, CommitOptions, Durability, Error as StoreError, ScanOptions, StoreRef,
+    StoreResourceUsage, Timestamp, Transaction, TxnMode, run_txn,
 };
 use serde::{Deserialize, Serialize};
 
@@ -107,6 +107,9 @@ pub struct NodeInfo {
     pub schema_version: SchemaVersion,
     pub lease_end: Timestamp,
     process: String,
+    /// See `CatalogConfig::process_lock`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    process_lock: String,
     /// The node's latency and throttling figures at its last lease renewal.
     #[serde(default)]
     pub pace: NodeThrottling,
@@ -318,6 +321,7 @@ impl Catalog {
             schema_version: self.local.view.load().version(),
             lease_end,
             process: PROCESS.clone(),
+            process_lock: self.config.process_lock.clone(),
             pace: *self.pace.lock(),
             health: *self.health.lock(),
         }
@@ -393,6 +397,29 @@ impl Catalog {
         }
         self.extend_lease(asked, end);
         Ok(())
+    }
+
+    /// Shortens the leases of the nodes that held this process's lock before it, and so have exited. A commit that such
+    /// a node has already sent can still take effect within `COMMIT_WINDOW`, so the lease lasts that long.
+    pub(crate) async fn end_leases_of_predecessors(&self) -> Result<()> {
+        if self.config.process_lock.is_empty() {
+            return Ok(());
+        }
+        let (lock, own_id) = (self.config.process_lock.clone(), self.local.node_id.clone());
+        run_txn(&self.store, CommitOptions::default(), move |txn| {
+            let (lock, own_id) = (lock.clone(), own_id.clone());
+            Box::pin(async move {
+                let lease_end = txn.start_ts().plus(COMMIT_WINDOW);
+                for node in nodes_at(txn.store(), txn.start_ts()).await? {
+                    if node.process_lock == lock && node.id != own_id && node.lease_end > lease_end {
+                        let key = keys::node(&node.id);
+                        txn.put(key, encode(&NodeInfo { lease_end, ..node })?, Check::Unchanged)?;
+                    }
+                }
+                Ok(())
+            })
+        })
+        .await
     }
 
     /// Records a lease that the store has accepted. If the previous lease had expired, even only while the
