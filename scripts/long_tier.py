@@ -54,6 +54,7 @@ SLICES = [
     Slice("power-failures", modules("disk_faults::power_")),
     Slice("failed-syncs", modules("disk_faults::any_failed_sync")),
     Slice("disk-faults", modules("disk_faults")),
+    Slice("switchover", modules("switchover")),
     Slice("recovery", modules("backup", "import", "point_in_time", "shipping", "upgrade")),
     Slice("replication", modules("replication", "oracle::.*(chain|replicate)")),
     Slice(

@@ -5,8 +5,8 @@
 
 PATH=$PATH:/usr/sbin
 packages=()
-for entry in chromium:chromium curl:curl mariadb:mariadb-client mariadbd:mariadb-server npm:npm \
-    prlimit:util-linux sysbench:sysbench; do
+for entry in chromium:chromium curl:curl haproxy:haproxy mariadb:mariadb-client \
+    mariadbd:mariadb-server npm:npm prlimit:util-linux sysbench:sysbench; do
     command -v "${entry%:*}" >/dev/null || packages+=("${entry#*:}")
 done
 if ((${#packages[@]} > 0)); then

@@ -105,6 +105,23 @@ groups:
           summary: "An object has disappeared from the log archive of {{ $labels.instance }}"
           description: "SHOW BACKUP LOGS STATUS names it. Remove any expiry rule from the archive's prefix."
 
+      - alert: IlmeniteStandbyMissing
+        expr: ilmenite_log_standbys{state="missing"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A standby of {{ $labels.instance }} has stopped reporting, and cannot take over"
+          description: "ADMIN SHOW STANDBYS names it. Check its process, and its access to the log archive."
+
+      # Set this threshold to the lag that a failover may have to catch up on, in milliseconds.
+      - alert: IlmeniteStandbyBehind
+        expr: ilmenite_log_standby_lag_ms > 60000 or ilmenite_log_standbys{state=~"loading|failing"} > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "A standby of {{ $labels.instance }} is behind, so a failover would be slow or impossible"
+          description: "ADMIN SHOW STANDBYS shows its state, lag and last error."
+
       - alert: IlmeniteStandbyDiffers
         expr: increase(ilmenite_log_standby_differences_total[1h]) > 0
         labels: { severity: warning }

@@ -1,5 +1,5 @@
 //! Subcommands that connect to a running server over the MySQL protocol: `jobs`, `explain`, `backup`,
-//! `restore`, `import`, `export` and `migrate`.
+//! `restore`, `import`, `export`, `migrate` and `switchover`.
 
 mod connection;
 mod explain;
@@ -8,11 +8,20 @@ mod jobs;
 mod migrate;
 mod transfer;
 
-use connection::ClientArgs;
+use mysql_async::prelude::Queryable;
+
+pub(crate) use connection::ClientArgs;
 pub(crate) use explain::{ExplainArgs, run as explain};
 pub(crate) use jobs::{JobsArgs, run as jobs};
 pub(crate) use migrate::{MigrateArgs, StartArgs, run as migrate, run_take_over_command};
 pub(crate) use transfer::{BackupArgs, ExportArgs, ImportArgs, RestoreArgs, backup, export, import, restore};
+
+pub(crate) async fn switch_over(server: ClientArgs) -> Result<(), String> {
+    let mut conn = server.connect(None).await?;
+    let leader: Option<String> = conn.query_first("ADMIN SWITCHOVER").await.map_err(text)?;
+    println!("{} has taken over", leader.unwrap_or_default());
+    Ok(())
+}
 
 fn text(e: mysql_async::Error) -> String {
     match e {

@@ -11,10 +11,10 @@ mod tests;
 mod validation;
 mod worker;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
-use ilmenite_server::ListenConfig;
+use ilmenite_server::{ListenConfig, StatusPortConfig};
 use ilmenite_session::NodeSetting;
 use ilmenite_tls::PemFiles;
 
@@ -299,6 +299,21 @@ pub(crate) struct StoreArgs {
     )]
     pub advertise: Option<String>,
 
+    /// HTTP port for /status, /readyz and /metrics, on the host of --listen [default: none]
+    #[arg(
+        long,
+        env = "ILMENITE_STORE_STATUS_PORT",
+        value_name = "PORT",
+        help_heading = "Network"
+    )]
+    pub status_port: Option<u16>,
+
+    /// File that contains a bearer token, read at startup. Remote clients need the token to read /metrics and
+    /// /status [default: none]
+    #[arg(long, env = "ILMENITE_METRICS_TOKEN_FILE", value_name = "FILE")]
+    #[arg(help_heading = "Security")]
+    pub metrics_token_file: Option<PathBuf>,
+
     /// With `on`, a commit is synced to disk before it is acknowledged. With `off`, a power failure or
     /// machine crash may lose the latest commits, but never part of a transaction [default: on]
     #[arg(long, env = "ILMENITE_SYNC", value_enum, help_heading = "Storage")]
@@ -394,20 +409,8 @@ impl ServerArgs {
         })
     }
 
-    /// Reads the token from `--metrics-token-file`. Error messages never include the file's contents.
     pub(crate) fn metrics_token(&self) -> Result<Option<String>, String> {
-        let Some(path) = &self.metrics_token_file else {
-            return Ok(None);
-        };
-        let failed = |why: String| format!("--metrics-token-file {}: {why}", path.display());
-        let text = std::fs::read_to_string(path).map_err(|e| failed(e.to_string()))?;
-        let token = text.trim();
-        if token.len() < TOKEN_LEAST || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-            let why =
-                format!("the token must be one word of at least {TOKEN_LEAST} printable ASCII characters");
-            return Err(failed(why));
-        }
-        Ok(Some(token.to_owned()))
+        self.metrics_token_file.as_deref().map(read_token).transpose()
     }
 }
 
@@ -419,6 +422,36 @@ impl StoreArgs {
     pub(crate) fn path(&self) -> PathBuf {
         self.path.clone().unwrap_or_else(|| "./ilmenite-data".into())
     }
+
+    /// Returns the settings of the status port, if the store has one.
+    pub(crate) fn status_port_config(&self) -> Result<Option<StatusPortConfig>, String> {
+        let Some(status_port) = self.status_port else {
+            return Ok(None);
+        };
+        let host_of = |address: &str| {
+            let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+            host.trim_matches(['[', ']']).to_owned()
+        };
+        Ok(Some(StatusPortConfig {
+            host: host_of(self.listen()),
+            status_port,
+            tls: self.security.files()?.unwrap_or_default(),
+            advertise_address: self.advertise.as_deref().map(host_of),
+            metrics_token: self.metrics_token_file.as_deref().map(read_token).transpose()?,
+        }))
+    }
+}
+
+/// Reads the token from `--metrics-token-file`. Error messages never include the file's contents.
+fn read_token(path: &Path) -> Result<String, String> {
+    let failed = |why: String| format!("--metrics-token-file {}: {why}", path.display());
+    let text = std::fs::read_to_string(path).map_err(|e| failed(e.to_string()))?;
+    let token = text.trim();
+    if token.len() < TOKEN_LEAST || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+        let why = format!("the token must be one word of at least {TOKEN_LEAST} printable ASCII characters");
+        return Err(failed(why));
+    }
+    Ok(token.to_owned())
 }
 
 fn parse_memory_limit(text: &str) -> Result<ByteSize, String> {

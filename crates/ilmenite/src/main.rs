@@ -3,6 +3,7 @@
 //! - `serve` runs a SQL node, `worker` a node that only runs subtasks, and `store` a standalone store. They
 //!   take their settings from `config`. `startup` has the steps that both kinds of node take.
 //! - `shipping` opens the embedded store, with optional log shipping, and implements `restore-store`.
+//!   `store_status` describes a standby or a store on its status port.
 //! - `salvage` copies the readable data of a damaged store.
 //! - `client` contains the subcommands that connect to a running server over the MySQL protocol.
 //! - `check` compares tables with their indexes by reading directly from TiKV.
@@ -34,6 +35,7 @@ mod serve;
 mod shipping;
 mod startup;
 mod store;
+mod store_status;
 mod systemd;
 mod units;
 mod worker;
@@ -142,6 +144,11 @@ enum Command {
     Migrate(client::MigrateArgs),
     /// Alias of migrate that implies --relay, unless --follow is given
     TakeOver(client::StartArgs),
+    /// Make a standby the leader, and the leader a standby, without losing a commit
+    ///
+    /// Connect to the leader, or with `ilmenite store` to any SQL node. The leader lets open transactions finish,
+    /// and restarts as a standby. It refuses, and keeps serving, unless a standby has caught up.
+    Switchover(client::ClientArgs),
     /// Run a self-contained demo that adds indexes online to the TPC-H lineitem table under load
     ///
     /// Exit code 0 means that the builds sorted through object storage, every index matches its table, no
@@ -239,6 +246,7 @@ fn main() -> ExitCode {
         Command::Export(args) => runtime.block_on(client::export(args)),
         Command::Migrate(args) => runtime.block_on(client::migrate(args)),
         Command::TakeOver(args) => runtime.block_on(client::run_take_over_command(args)),
+        Command::Switchover(server) => runtime.block_on(client::switch_over(server)),
         Command::Demo(args) => runtime.block_on(demo::run(args)),
         Command::Completions { shell } => completions(shell),
         Command::ManPages { dir } => man_pages(&dir),
@@ -279,7 +287,7 @@ fn configure_worker(matches: &ArgMatches) -> Result<(WorkerSettings, CheckedInpu
     Ok((settings, inputs))
 }
 
-/// Starts logging, and installs the SIGHUP handler. Must be called within the runtime.
+/// Starts logging, and installs the handlers of SIGHUP and SIGUSR1. Must be called within the runtime.
 fn start_logging<T: clap::Args + 'static>(
     matches: &ArgMatches,
     args: &T,
@@ -289,6 +297,7 @@ fn start_logging<T: clap::Args + 'static>(
     let level = move |args: &T| level_of(args).unwrap_or("info").to_owned();
     let log = logging::init(&level(args), format.unwrap_or(LogFormat::Text))?;
     let matches = matches.clone();
+    reload::survive_sigusr1()?;
     reload::reload_on_sighup(log, move || Ok(level(&config::merge(&matches)?.0)))
 }
 

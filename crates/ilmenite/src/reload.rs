@@ -1,4 +1,5 @@
-//! Handles SIGHUP in `ilmenite server`, `worker` and `store`: reloads the TLS files and the log level.
+//! Handles two signals in `ilmenite server`, `worker` and `store`. SIGHUP reloads the TLS files and the log level.
+//! SIGUSR1 is meant for a standby, and must not end any other process.
 
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -26,6 +27,17 @@ pub(crate) fn reload_on_sighup(
                     "SIGHUP: cannot reload a setting; keeping its previous value"
                 );
             }
+        }
+    });
+    Ok(())
+}
+
+/// Installs a SIGUSR1 handler for the rest of the process's life. A standby adds its own.
+pub(crate) fn survive_sigusr1() -> Result<(), String> {
+    let mut signals = signal(SignalKind::user_defined1()).map_err(|e| e.to_string())?;
+    tokio::spawn(async move {
+        while signals.recv().await.is_some() {
+            tracing::info!("SIGUSR1: a standby now takes over, and any other process continues");
         }
     });
     Ok(())

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::OptionFuture;
 use ilmenite_base::background::Priority;
 use ilmenite_base::lanes::Lanes;
 use ilmenite_base::memory;
@@ -13,18 +14,20 @@ use ilmenite_embedded::EmbeddedOptions;
 use ilmenite_frontend::{EventScheduler, Session};
 use ilmenite_server::{Server, ServerConfig};
 use ilmenite_session::NodeServices;
+use ilmenite_session::secrets::KeyHandover;
+use ilmenite_ship::PreparedSwitchover;
 use ilmenite_store::StoreRef;
 use ilmenite_tikv::{TikvOptions, TikvStore};
 use tokio::runtime::Runtime;
 
 use crate::config::{ServerArgs, Switch};
 use crate::default_collation::StoreDefaults;
-use crate::shipping::InProcessStore;
+use crate::shipping::{InProcessStore, SecretKeys, ShippingProcess, StoreStopReason};
 use crate::startup::{self, CheckedInputs, STOP, shutdown_signal};
 use crate::units::ByteSize;
-use crate::{exposure, file_permissions, systemd};
+use crate::{exposure, file_permissions, restart, systemd};
 
-/// The default grace period for running statements after SIGTERM.
+/// The default grace period for running statements and transactions after SIGTERM, and in a switchover.
 const DRAIN: Duration = Duration::from_secs(4);
 
 pub(crate) async fn run(args: ServerArgs, inputs: CheckedInputs) -> Result<(), String> {
@@ -45,27 +48,32 @@ pub(crate) async fn run(args: ServerArgs, inputs: CheckedInputs) -> Result<(), S
         }
     };
     let ended = tokio::select! {
-        () = shutdown_signal => None,
+        () = &mut shutdown_signal => None,
         () = node.engine.shutdown_request.cancelled() => {
             systemd::notify_stopping();
             None
         }
         ended = ended => Some(ended),
     };
+    if let Some(StoreStopReason::Switchover(switchover)) = ended {
+        node.switch_over(*switchover).await;
+        return restart::restart_unless(shutdown_signal);
+    }
     if tokio::time::timeout(STOP, node.stop()).await.is_err() {
         tracing::warn!(
             "shutdown timed out; aborting the remaining work, and unfinished jobs will resume at the next \
              start"
         );
     }
-    ended.map_or(Ok(()), |ended| Err(ended.act()))
+    ended.map_or(Ok(()), |ended| ended.act(shutdown_signal))
 }
 
 /// A running SQL node: the store, the SQL engine and the network server of one process.
 pub(crate) struct Node {
     pub engine: Arc<NodeServices>,
     pub server: Server,
-    events: EventScheduler,
+    /// The scheduler, until the node stops.
+    events: Option<EventScheduler>,
     store: StoreRef,
     /// The same store as `store`, if it is embedded in this process.
     own: Option<InProcessStore>,
@@ -131,7 +139,7 @@ impl Node {
                 (store, data_dir)
             }
             false => {
-                let (opened, data_dir) = open(url.into(), args).await?;
+                let (opened, data_dir) = open(url.into(), args, &inputs).await?;
                 (own.insert(opened).store.clone(), data_dir)
             }
         };
@@ -166,7 +174,7 @@ impl Node {
         };
         match started.await {
             Ok((engine, server, _statements, lanes)) => Ok(Node {
-                events: EventScheduler::start(&engine, lanes),
+                events: Some(EventScheduler::start(&engine, lanes)),
                 engine,
                 server,
                 store,
@@ -183,9 +191,28 @@ impl Node {
         }
     }
 
-    pub(crate) async fn stop(self) {
-        tokio::join!(self.events.stop(), self.server.shutdown(self.drain));
+    /// Lets the clients finish, and hands the node's jobs over.
+    async fn drain(&mut self) {
+        let events = OptionFuture::from(self.events.take().map(EventScheduler::stop));
+        tokio::join!(events, self.server.shutdown(self.drain));
         self.engine.shutdown().await;
+    }
+
+    async fn switch_over(mut self, switchover: PreparedSwitchover) {
+        if tokio::time::timeout(self.drain + STOP, self.drain())
+            .await
+            .is_err()
+        {
+            tracing::warn!("stopping the node timed out; switching over regardless");
+        }
+        if let Some(own) = self.own.take() {
+            own.hand_over(switchover).await;
+        }
+        self.server.finish_switchover().await;
+    }
+
+    pub(crate) async fn stop(mut self) {
+        self.drain().await;
         let closed = match self.own {
             Some(own) => own.close().await,
             None => self.store.close().await.map_err(|e| e.to_string()),
@@ -224,7 +251,11 @@ async fn start_server(
 
 /// Opens the embedded store. Returns the store and the node's directory for temporary files, which defaults
 /// to the store's directory.
-async fn open(dir: PathBuf, args: &ServerArgs) -> Result<(InProcessStore, PathBuf), String> {
+async fn open(
+    dir: PathBuf,
+    args: &ServerArgs,
+    inputs: &CheckedInputs,
+) -> Result<(InProcessStore, PathBuf), String> {
     let mut options = EmbeddedOptions {
         partition: partition_prefix_len,
         sync: args.sync != Some(Switch::Off),
@@ -245,8 +276,14 @@ async fn open(dir: PathBuf, args: &ServerArgs) -> Result<(InProcessStore, PathBu
         tracing::warn!("--sync=off: commits acknowledged just before a crash of the machine may be lost");
     }
     let temp_dir = args.temp_dir.clone().unwrap_or_else(|| dir.clone());
+    let process = ShippingProcess {
+        port: args.port(),
+        log_bin: args.log_bin == Some(true),
+        keys: Some(Arc::new(SecretKeys(KeyHandover::new(&dir)))),
+        status: Some(inputs.status_port(args)),
+    };
     Ok((
-        InProcessStore::open(&dir, options, &args.shipping).await?,
+        InProcessStore::open(&dir, options, &args.shipping, process).await?,
         temp_dir,
     ))
 }

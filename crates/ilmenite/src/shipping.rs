@@ -11,10 +11,13 @@ use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_objstore::uri::StorageUri;
-use ilmenite_ship::{Leader, ShipOptions, Standby};
+use ilmenite_server::{StatusPortConfig, StoreStatusServer};
+use ilmenite_session::secrets::KeyHandover;
+use ilmenite_ship::{Demotion, KeyTransfer, Leader, PreparedSwitchover, ShipOptions, Standby};
 use ilmenite_store::{Store, StoreRef, Timestamp};
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::store_status::OfStandby;
 use crate::units::{ByteSize, DurationOrHours, DurationOrMillis};
 use crate::{file_permissions, systemd};
 
@@ -105,8 +108,9 @@ impl LogShippingArgs {
             .ok_or("the --ship* and --standby flags require --ship-to")
     }
 
-    pub(crate) fn is_standby(&self) -> bool {
-        self.standby == Some(true)
+    /// Returns whether a process on the data directory `dir` may have to follow another one.
+    pub(crate) fn is_standby(&self, dir: &Path) -> bool {
+        self.standby == Some(true) || (self.is_asked_for() && Demotion::of(dir).is_some())
     }
 
     pub(crate) fn is_asked_for(&self) -> bool {
@@ -118,7 +122,7 @@ impl LogShippingArgs {
             }
     }
 
-    fn options(&self) -> Result<ShipOptions, String> {
+    fn options(&self, process: &ShippingProcess) -> Result<ShipOptions, String> {
         let uri = self.uri()?;
         let lease = self.ship_lease_ms.map(|period| period.0);
         let plain = ShipOptions::new(ObjectStorage::from_uri(uri).map_err(|e| format!("--ship-to: {e}"))?);
@@ -129,8 +133,42 @@ impl LogShippingArgs {
                 .ship_retention_hours
                 .map_or(plain.retention, |period| period.0),
             spool_bytes: self.ship_spool_bytes.map_or(plain.spool_bytes, |size| size.0),
+            name: format!("{}:{}", ilmenite_base::host::name(), process.port),
+            log_bin: process.log_bin,
+            keys: process.keys.clone(),
             ..plain
         })
+    }
+}
+
+/// The properties of a process that matter to its leader or its standbys.
+pub(crate) struct ShippingProcess {
+    /// The port for clients.
+    pub port: u16,
+    pub log_bin: bool,
+    pub keys: Option<Arc<dyn KeyTransfer>>,
+    /// The status port to open while the process is a standby.
+    pub status: Option<StatusPortConfig>,
+}
+
+/// The keys of a server's stored secrets.
+pub(crate) struct SecretKeys(pub KeyHandover);
+
+impl KeyTransfer for SecretKeys {
+    fn public_key(&self) -> Option<Vec<u8>> {
+        self.0.public_key()
+    }
+
+    fn export(&self, public_key: &[u8]) -> Result<Option<String>, String> {
+        self.0.export(public_key).map_err(|error| error.message)
+    }
+
+    fn import(&self, exported: &str) -> Result<(), String> {
+        self.0.import(exported).map_err(|error| error.message)
+    }
+
+    fn destroy(&self) -> Result<(), String> {
+        self.0.destroy().map_err(|error| error.message)
     }
 }
 
@@ -147,6 +185,7 @@ pub(crate) enum StoreStopReason {
     /// A write failed earlier and the disk is writable again, so the store must be reopened.
     WantsReopening,
     Fenced(String),
+    Switchover(Box<PreparedSwitchover>),
 }
 
 impl InProcessStore {
@@ -155,10 +194,11 @@ impl InProcessStore {
         dir: &Path,
         options: EmbeddedOptions,
         shipping: &LogShippingArgs,
+        process: ShippingProcess,
     ) -> Result<InProcessStore, String> {
         let opened = match shipping.is_asked_for() {
             true => {
-                let leader = lead(dir, options, shipping).await?;
+                let leader = lead(dir, options, shipping, process).await?;
                 InProcessStore {
                     store: leader.store.clone(),
                     leader: Some(leader),
@@ -180,10 +220,13 @@ impl InProcessStore {
     }
 
     pub(crate) async fn ended(&self) -> StoreStopReason {
-        let fenced = async {
-            match &self.leader {
-                Some(leader) => leader.fenced().await,
-                None => std::future::pending().await,
+        let is_replaced = async {
+            let Some(leader) = &self.leader else {
+                return std::future::pending().await;
+            };
+            tokio::select! {
+                error = leader.fenced() => StoreStopReason::Fenced(error.to_string()),
+                prepared = leader.switchover_begun() => StoreStopReason::Switchover(Box::new(prepared)),
             }
         };
         tokio::select! {
@@ -192,7 +235,16 @@ impl InProcessStore {
                      store");
                 StoreStopReason::WantsReopening
             }
-            error = fenced => StoreStopReason::Fenced(error.to_string()),
+            reason = is_replaced => reason,
+        }
+    }
+
+    /// Closes the store in a switchover. Whatever the outcome, a restart then finds the directory's role.
+    pub(crate) async fn hand_over(self, switchover: PreparedSwitchover) {
+        let Some(leader) = self.leader else { return };
+        match leader.hand_over(switchover).await {
+            Ok(()) => tracing::info!("switchover: the standby has taken over; restarting as a standby"),
+            Err(error) => tracing::error!(%error, "the switchover failed; restarting"),
         }
     }
 
@@ -241,12 +293,12 @@ fn missing_directories(dir: &Path) -> Vec<PathBuf> {
 }
 
 impl StoreStopReason {
-    /// Restarts the process if the store must be reopened, and otherwise returns the error message. Call this
-    /// only after everything else has stopped.
-    pub(crate) fn act(self) -> String {
+    /// Restarts the process unless it has been fenced or `shutdown_signal` has arrived meanwhile. Call this only after
+    /// everything else has stopped.
+    pub(crate) fn act(self, shutdown_signal: impl Future<Output = ()>) -> Result<(), String> {
         match self {
-            StoreStopReason::WantsReopening => crate::restart::restart(),
-            StoreStopReason::Fenced(error) => error,
+            StoreStopReason::Fenced(error) => Err(error),
+            _ => crate::restart::restart_unless(shutdown_signal),
         }
     }
 }
@@ -257,12 +309,27 @@ pub(crate) async fn open(dir: &Path, options: EmbeddedOptions) -> Result<Embedde
     opened.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
 }
 
-async fn lead(dir: &Path, options: EmbeddedOptions, shipping: &LogShippingArgs) -> Result<Leader, String> {
-    let ship = shipping.options()?;
-    if !shipping.is_standby() {
+async fn lead(
+    dir: &Path,
+    options: EmbeddedOptions,
+    shipping: &LogShippingArgs,
+    process: ShippingProcess,
+) -> Result<Leader, String> {
+    let ship = shipping.options(&process)?;
+    if !shipping.is_standby(dir) {
         return Leader::open(dir, options, &ship).await.map_err(|e| e.to_string());
     }
+    // Two processes on one machine may be given the same ports, which then belong to the leader.
+    let shares_ports =
+        process.port != 0 && Demotion::of(dir).is_some_and(|demotion| demotion.successor == ship.name);
     let standby = Standby::new(dir, options, ship);
+    let mut status_port = None;
+    if let Some(config) = process.status.filter(|_| !shares_ports) {
+        match StoreStatusServer::start(Arc::new(OfStandby(standby.monitor())), config).await {
+            Ok(server) => status_port = Some(server),
+            Err(error) => tracing::warn!(%error, "standby: continuing without a status port"),
+        }
+    }
     let (told, mut signals) = (
         standby.failover_trigger(),
         signal(SignalKind::user_defined1()).map_err(|e| e.to_string())?,
@@ -274,7 +341,11 @@ async fn lead(dir: &Path, options: EmbeddedOptions, shipping: &LogShippingArgs) 
     });
     // A standby can follow its leader indefinitely, so the service manager must not wait for the takeover.
     systemd::notify_ready("Standby: following the leader's log");
-    standby.lead().await.map_err(|e| e.to_string())
+    let leader = standby.lead().await.map_err(|e| e.to_string());
+    if let Some(server) = status_port {
+        server.close().await;
+    }
+    leader
 }
 
 /// Arguments of `ilmenite restore-store`.

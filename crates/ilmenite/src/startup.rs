@@ -1,12 +1,14 @@
 //! The startup steps that `ilmenite server` and `ilmenite worker` share, and the handling of stop signals.
 
-use std::path::PathBuf;
+use std::fs::File;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use ilmenite_base::{background, memory};
 use ilmenite_catalog::NodeRole;
-use ilmenite_server::ListenConfig;
+use ilmenite_server::{ListenConfig, StatusPortConfig};
 use ilmenite_session::{NodeServices, NodeServicesConfig};
 use ilmenite_source::LogOptions;
 use ilmenite_store::StoreRef;
@@ -76,10 +78,21 @@ impl CheckedInputs {
         })
     }
 
+    /// Returns the settings of the status port, for a process that has no console.
+    pub(crate) fn status_port(&self, args: &ServerArgs) -> StatusPortConfig {
+        StatusPortConfig {
+            host: self.listen.host.clone(),
+            status_port: self.listen.status_port,
+            tls: self.listen.tls.clone(),
+            advertise_address: args.advertise_address.clone(),
+            metrics_token: self.metrics_token.clone(),
+        }
+    }
+
     /// Fails if another process uses one of the node's addresses.
     pub(crate) async fn check_addresses(&self, args: &ServerArgs) -> Result<(), String> {
         // A standby listens only after it takes over. Until then, its leader may use the same addresses.
-        if args.shipping.is_standby() {
+        if args.shipping.is_standby(Path::new(args.store())) {
             return Ok(());
         }
         self.listen.check_addresses().await.map_err(|e| e.to_string())
@@ -97,6 +110,17 @@ pub(crate) async fn connect(args: &ServerArgs, options: TikvOptions) -> Result<A
     Ok(Arc::new(store.map_err(|e| e.to_string())?))
 }
 
+/// Locks a file in `dir` until the process exits, and returns the lock's identity. Returns `None` if another
+/// process holds the lock.
+fn process_lock(dir: &Path) -> Option<String> {
+    let file = File::create(dir.join("process.lock")).ok()?;
+    file.try_lock().ok()?;
+    // A copy of the directory has another inode, and another machine has another boot id.
+    let (metadata, local_id) = (file.metadata().ok()?, ilmenite_node::local_id(dir).ok()?);
+    std::mem::forget(file);
+    Some(format!("{}:{}:{local_id}", metadata.dev(), metadata.ino()))
+}
+
 /// Starts the node's services on `store`. `data_dir` is the node's directory for temporary files.
 pub(crate) async fn open_engine(
     args: &ServerArgs,
@@ -112,6 +136,9 @@ pub(crate) async fn open_engine(
     let url = args.store();
     let mut config = NodeServicesConfig::new(store, data_dir);
     config.role = role;
+    if !config.store.exclusive() {
+        config.process_lock = process_lock(&config.data_dir).unwrap_or_default();
+    }
     let port = match role {
         NodeRole::Sql => listen.port,
         NodeRole::Worker => listen.status_port,

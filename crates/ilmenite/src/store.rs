@@ -1,22 +1,27 @@
 //! `ilmenite store`: opens the embedded store, serves it over the PD and TiKV protocols, and shuts down on a
 //! signal.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use ilmenite_base::{background, memory};
 use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_embedded::EmbeddedOptions;
+use ilmenite_server::StoreStatusServer;
 use ilmenite_tikv_server::{Server, ServerOptions};
 
 use crate::config::{StoreArgs, Switch};
-use crate::shipping::InProcessStore;
+use crate::shipping::{InProcessStore, ShippingProcess, StoreStopReason};
 use crate::startup::shutdown_signal;
+use crate::store_status::OfStore;
 use crate::units::ByteSize;
-use crate::{exposure, systemd};
+use crate::{exposure, restart, systemd};
 
 /// The grace period for in-flight requests after SIGTERM. Streams that clients still hold open are then
 /// closed.
 const DRAIN: Duration = Duration::from_secs(2);
+/// The same period in a switchover. It is short, because the nodes repeat their requests at the new leader.
+const SWITCHOVER_DRAIN: Duration = Duration::from_millis(100);
 /// The timeout for closing the store, chosen so that the process exits within 10 s of SIGTERM. A timeout
 /// loses no acknowledged write.
 const CLOSE: Duration = Duration::from_secs(6);
@@ -24,6 +29,85 @@ const CLOSE: Duration = Duration::from_secs(6);
 pub(crate) async fn run(args: StoreArgs) -> Result<(), String> {
     let mut shutdown_signal = std::pin::pin!(shutdown_signal()?);
     background::start_watchdog();
+    let options = store_options(&args);
+    let testing = args.testing == Some(true);
+    let stores = args.pretend_stores.unwrap_or(1);
+    let listen = args.listen().to_owned();
+    let advertise = args.advertise.clone().unwrap_or_else(|| listen.clone());
+    let tls = args.security.files()?;
+    // Try the address before the store is opened, which creates its directory.
+    let (dir, status) = (args.path(), args.status_port_config()?);
+    if !args.shipping.is_standby(&dir) {
+        std::net::TcpListener::bind(&listen).map_err(|e| format!("cannot listen on {listen}: {e}"))?;
+    }
+    let process = ShippingProcess {
+        port: listen
+            .rsplit(':')
+            .next()
+            .and_then(|port| port.parse().ok())
+            .unwrap_or(0),
+        log_bin: false,
+        keys: None,
+        status: status.clone(),
+    };
+    let own = tokio::select! {
+        own = InProcessStore::open(&dir, options, &args.shipping, process) => own?,
+        // Opening a standby does not return until it takes over, so it must handle signals here too.
+        () = &mut shutdown_signal, if args.shipping.is_asked_for() => return Ok(()),
+    };
+    own.store
+        .name_partitions_with(crate::partition_names::namer(None));
+    let mut options = ServerOptions {
+        address: advertise,
+        tls: tls.clone(),
+        testing,
+        stores,
+        ..Default::default()
+    };
+    if let Some(ByteSize(bytes)) = args.region_bytes {
+        options.region_bytes = bytes.max(1 << 16);
+    }
+    let started = async {
+        let server = Server::start(own.store.clone(), &listen, options).await;
+        let mut servers = (server.map_err(|e| e.to_string())?, None);
+        if let Some(config) = status {
+            let status = StoreStatusServer::start(Arc::new(OfStore(own.store.clone())), config).await;
+            servers.1 = Some(status.map_err(|e| e.to_string())?);
+        }
+        Ok(servers)
+    };
+    let (server, status_server) = match started.await {
+        Ok(servers) => servers,
+        Err(error) => {
+            own.abandon().await;
+            return Err(error);
+        }
+    };
+    exposure::warn_about_open_store(server.address(), tls.as_ref());
+    tracing::info!(address = %server.address(), "store is ready for connections");
+    systemd::notify_ready(&format!("Listening on {}", server.address()));
+    let ended = tokio::select! {
+        () = &mut shutdown_signal => None,
+        ended = own.ended() => Some(ended),
+    };
+    drop(status_server);
+    if let Some(StoreStopReason::Switchover(switchover)) = ended {
+        server.stop(SWITCHOVER_DRAIN).await;
+        own.hand_over(*switchover).await;
+        return restart::restart_unless(shutdown_signal);
+    }
+    server.stop(DRAIN).await;
+    if let Some(ended) = ended {
+        return ended.act(shutdown_signal);
+    }
+    match tokio::time::timeout(CLOSE, own.close()).await {
+        Ok(closed) => closed.map(|()| tracing::info!("stopped"))?,
+        Err(_) => tracing::warn!("closing the store timed out; the next start will recover from the journal"),
+    }
+    Ok(())
+}
+
+fn store_options(args: &StoreArgs) -> EmbeddedOptions {
     let mut options = EmbeddedOptions {
         partition: partition_prefix_len,
         sync: args.sync != Some(Switch::Off),
@@ -46,54 +130,5 @@ pub(crate) async fn run(args: StoreArgs) -> Result<(), String> {
     if !options.sync {
         tracing::warn!("--sync=off: commits acknowledged just before a crash of the machine may be lost");
     }
-    let testing = args.testing == Some(true);
-    let stores = args.pretend_stores.unwrap_or(1);
-    let listen = args.listen().to_owned();
-    let advertise = args.advertise.clone().unwrap_or_else(|| listen.clone());
-    let tls = args.security.files()?;
-    // Try the address before the store is opened, which creates its directory.
-    if !args.shipping.is_standby() {
-        std::net::TcpListener::bind(&listen).map_err(|e| format!("cannot listen on {listen}: {e}"))?;
-    }
-    let dir = args.path();
-    let own = tokio::select! {
-        own = InProcessStore::open(&dir, options, &args.shipping) => own?,
-        // Opening a standby does not return until it takes over, so it must handle signals here too.
-        () = &mut shutdown_signal, if args.shipping.is_asked_for() => return Ok(()),
-    };
-    own.store
-        .name_partitions_with(crate::partition_names::namer(None));
-    let mut options = ServerOptions {
-        address: advertise,
-        tls: tls.clone(),
-        testing,
-        stores,
-        ..Default::default()
-    };
-    if let Some(ByteSize(bytes)) = args.region_bytes {
-        options.region_bytes = bytes.max(1 << 16);
-    }
-    let server = match Server::start(own.store.clone(), &listen, options).await {
-        Ok(server) => server,
-        Err(error) => {
-            own.abandon().await;
-            return Err(error.to_string());
-        }
-    };
-    exposure::warn_about_open_store(server.address(), tls.as_ref());
-    tracing::info!(address = %server.address(), "store is ready for connections");
-    systemd::notify_ready(&format!("Listening on {}", server.address()));
-    let ended = tokio::select! {
-        () = shutdown_signal => None,
-        ended = own.ended() => Some(ended),
-    };
-    server.stop(DRAIN).await;
-    if let Some(ended) = ended {
-        return Err(ended.act());
-    }
-    match tokio::time::timeout(CLOSE, own.close()).await {
-        Ok(closed) => closed.map(|()| tracing::info!("stopped"))?,
-        Err(_) => tracing::warn!("closing the store timed out; the next start will recover from the journal"),
-    }
-    Ok(())
+    options
 }

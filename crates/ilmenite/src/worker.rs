@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ilmenite_catalog::NodeRole;
-use ilmenite_server::{WorkerServer, WorkerServerConfig};
+use ilmenite_server::WorkerServer;
 use ilmenite_session::NodeServices;
 use ilmenite_store::StoreRef;
 use ilmenite_tikv::TikvOptions;
@@ -74,17 +74,10 @@ impl Worker {
         let store = startup::connect(args, options).await?;
         let (is_replicated, store): (_, StoreRef) = (store.is_replicated(), store);
         let started = async {
-            let (listen, role) = (inputs.listen, NodeRole::Worker);
+            let (listen, role) = (&inputs.listen, NodeRole::Worker);
             let engine =
-                startup::open_engine(args, role, &listen, store.clone(), is_replicated, directory).await?;
-            let config = WorkerServerConfig {
-                host: listen.host,
-                status_port: listen.status_port,
-                tls: listen.tls,
-                advertise_address: args.advertise_address.clone(),
-                metrics_token: inputs.metrics_token,
-            };
-            match WorkerServer::start(engine.clone(), config).await {
+                startup::open_engine(args, role, listen, store.clone(), is_replicated, directory).await?;
+            match WorkerServer::start(engine.clone(), inputs.status_port(args)).await {
                 Ok(server) => Ok(Worker {
                     engine,
                     server,

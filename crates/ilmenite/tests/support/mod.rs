@@ -131,6 +131,8 @@ pub(crate) struct Server {
     working_dir: Option<PathBuf>,
     /// The value of `--port`. Zero lets the process choose a port at each start.
     port: u16,
+    /// The value of `--status-port`, likewise.
+    status_port: u16,
     child: Option<Child>,
     address: SocketAddr,
     status_address: SocketAddr,
@@ -200,6 +202,7 @@ impl Server {
             env: BTreeMap::new(),
             working_dir: None,
             port: 0,
+            status_port: 0,
             child: None,
             address: nowhere,
             status_address: nowhere,
@@ -240,6 +243,13 @@ impl Server {
     /// Sets the port for MySQL clients from the next start on. See [`reserve_port`].
     pub(crate) fn set_port(&mut self, port: u16) {
         self.port = port;
+    }
+
+    /// Reserves both ports, whose addresses are then known before the process is ready.
+    pub(crate) fn fix_ports(&mut self) {
+        (self.port, self.status_port) = (reserve_port(), reserve_port());
+        self.address.set_port(self.port);
+        self.status_address.set_port(self.status_port);
     }
 
     /// Restarts the server for a measurement of its peak memory. Its allocator then returns free memory
@@ -326,7 +336,8 @@ impl Server {
             None => command.arg(self.data_dir()),
         };
         command
-            .args(["--port", &self.port.to_string(), "--status-port", "0"])
+            .args(["--port", &self.port.to_string()])
+            .args(["--status-port", &self.status_port.to_string()])
             .arg("--secure-file-priv")
             .arg(data_root())
             .args(&self.args)

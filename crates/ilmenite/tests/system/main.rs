@@ -21,4 +21,5 @@ mod shipping;
 #[path = "../support/mod.rs"]
 mod support;
 mod survival;
+mod switchover;
 mod upgrade;

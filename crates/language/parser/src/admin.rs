@@ -38,6 +38,10 @@ pub(crate) fn admin(c: &mut Cursor) -> Parse<Statement> {
         }
     } else if c.words(&["CHECKSUM", "TABLE"]) {
         Admin::ChecksumTables(c.table_names()?)
+    } else if c.words(&["SHOW", "STANDBYS"]) {
+        Admin::ShowStandbys
+    } else if c.word("SWITCHOVER") {
+        Admin::Switchover
     } else if let Some(statement) = super::migration::migration(c)? {
         Admin::Migration(statement)
     } else if let Some(what) = unsupported(c) {

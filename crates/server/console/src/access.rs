@@ -114,7 +114,7 @@ pub(crate) async fn require_monitoring_access(
     next.run(request).await
 }
 
-/// Guards the monitoring routes of a worker, which accepts no logins. Remote clients need the metrics token.
+/// Guards the monitoring routes of a process that accepts no logins. Remote clients need the metrics token.
 pub(crate) async fn require_token_unless_local(
     State(token): State<Option<Arc<str>>>,
     Extension(peer): Extension<Peer>,
@@ -124,7 +124,7 @@ pub(crate) async fn require_token_unless_local(
     if peer.address.is_loopback() || is_scraper(token.as_deref(), &request) {
         return next.run(request).await;
     }
-    let message = "A worker accepts only the bearer token of its --metrics-token-file.\n";
+    let message = "This process accepts only the bearer token of its --metrics-token-file.\n";
     (StatusCode::UNAUTHORIZED, [(WWW_AUTHENTICATE, "Bearer")], message).into_response()
 }
 

@@ -83,9 +83,9 @@ pub fn router(config: ConsoleConfig, monitoring: Router) -> Router {
         .layer(from_fn_with_state(host_names, access::check_host_and_tls))
 }
 
-/// Adds access checks to the `monitoring` routes of a worker, which has no pages and no API. The other
-/// arguments are those of [`ConsoleConfig`]. Every request must have a [`Peer`] extension.
-pub fn worker_router(hosts: Vec<String>, metrics_token: Option<String>, monitoring: Router) -> Router {
+/// Adds access checks to the `monitoring` routes of a worker, a standby or a store, which have no pages and
+/// no API. The other arguments are those of [`ConsoleConfig`]. Every request must have a [`Peer`] extension.
+pub fn monitoring_router(hosts: Vec<String>, metrics_token: Option<String>, monitoring: Router) -> Router {
     let (host_names, token) = (access::host_names(hosts), metrics_token.map(Arc::<str>::from));
     monitoring
         .layer(from_fn_with_state(token, access::require_token_unless_local))

@@ -15,6 +15,7 @@ mod replication;
 mod running;
 mod schema_diff;
 mod settings;
+mod standbys;
 mod statements;
 mod tables;
 mod timeline;

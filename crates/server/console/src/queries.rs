@@ -24,6 +24,8 @@ pub(crate) const NODES: &str = "SELECT *, TIMESTAMPDIFF(SECOND, START_TIME, NOW(
 
 pub(crate) const MIGRATIONS: &str = "ADMIN SHOW MIGRATIONS";
 
+pub(crate) const STANDBYS: &str = "ADMIN SHOW STANDBYS";
+
 pub(crate) const REPLICA: &str = "SHOW REPLICA STATUS";
 
 pub(crate) const RUNNING: &str = "SELECT * FROM information_schema.cluster_processlist WHERE COMMAND <> 'Sleep' AND \

@@ -3,6 +3,7 @@
 
 mod optimize;
 mod purge;
+mod standbys;
 mod table_checksum;
 #[cfg(test)]
 mod tests;
@@ -127,6 +128,8 @@ pub(crate) async fn run(
             let rows = ctx.statement.cancel.run_until_cancelled(running).await;
             rows.ok_or_else(|| ctx.statement.stop_error())??.send(sink).await
         }
+        Admin::ShowStandbys => standbys::show(ctx).await?.send(sink).await,
+        Admin::Switchover => standbys::switch_over(ctx).await?.send(sink).await,
         Admin::Unsupported(what) => Err(Error::not_supported_yet(what)),
     }
 }
@@ -173,6 +176,8 @@ async fn check_privileges(ctx: &SessionContext, statement: &Admin) -> Result<()>
                 check_job_control(ctx, *id).await?;
             }
         }
+        Admin::ShowStandbys => ctx.check(Privilege::Process, "", "")?,
+        Admin::Switchover => ctx.check(Privilege::Shutdown, "", "")?,
         _ => ctx.check(Privilege::Super, "", "")?,
     }
     Ok(())

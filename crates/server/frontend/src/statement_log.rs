@@ -29,6 +29,7 @@ pub(crate) fn is_audited(statement: &Statement) -> bool {
         Statement::Admin(admin) => !matches!(
             admin,
             Admin::ShowDdl
+                | Admin::ShowStandbys
                 | Admin::ShowDdlJobs { .. }
                 | Admin::ShowDdlJobQueries { .. }
                 | Admin::ShowDdlJobQueriesLimit { .. }

@@ -30,6 +30,8 @@ pub(crate) struct SharedServerState {
     pub tls: Arc<Acceptors>,
     pub key: PasswordKey,
     pub stop: CancellationToken,
+    /// Cancelled when the grace period after `stop` has ended.
+    pub drained: CancellationToken,
     pub admission: Admission,
     pub clients: Arc<DisconnectMonitor>,
 }
@@ -104,7 +106,7 @@ impl<'a> Client<'a> {
             return Err(self.refuse_as_full(&mut io, hello.capabilities).await);
         };
         let monitored = shared.clients.add(self.id, self.socket.try_clone()?);
-        let mut connection = Connection::new(io, session, hello.capabilities, monitored, shared.stop.clone());
+        let mut connection = Connection::new(io, session, hello.capabilities, monitored, shared);
         connection.confirm_login().await?;
         if let Some(compression) = hello.compression()? {
             connection.io.compress(compression);

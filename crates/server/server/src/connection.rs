@@ -19,6 +19,7 @@ use ilmenite_types::{Collation, Datum};
 use mysql_common::constants::{CapabilityFlags, StatusFlags};
 use tokio_util::sync::CancellationToken;
 
+use crate::client::SharedServerState;
 use crate::command;
 use crate::cursor::{FetchOutcome, READ_ONLY, send_rows};
 use crate::disconnect_monitor::MonitoredClient;
@@ -72,8 +73,10 @@ pub(crate) struct Connection {
     pub capabilities: CapabilityFlags,
     /// The handle through which a disconnect during a statement is detected.
     pub client: Arc<MonitoredClient>,
-    /// Cancelled when the server shuts down. The connection then closes after its current statement.
+    /// Cancelled when the server shuts down. The connection then closes after its current statement and
+    /// transaction, or at the latest once `drained` is cancelled.
     pub stopping: CancellationToken,
+    drained: CancellationToken,
     prepared: AHashMap<u32, PreparedStatementState>,
     cursor_files: SpoolFiles,
 }
@@ -113,14 +116,15 @@ impl Connection {
         session: Session,
         capabilities: CapabilityFlags,
         client: Arc<MonitoredClient>,
-        stopping: CancellationToken,
+        server: &SharedServerState,
     ) -> Self {
         Connection {
             io,
             session,
             capabilities,
             client,
-            stopping,
+            stopping: server.stop.clone(),
+            drained: server.drained.clone(),
             prepared: AHashMap::new(),
             cursor_files: SpoolFiles::default(),
         }
@@ -130,7 +134,10 @@ impl Connection {
     pub(crate) async fn serve(&mut self) -> CommandLoopExit {
         // The shutdown future and the idle timer are reused across commands, because creating them costs more
         // than a short command does.
-        let mut close_requested = std::pin::pin!(close_requested(&self.stopping, &self.session));
+        let (mut closing, mut is_closing) = (
+            std::pin::pin!(close_requested(&self.stopping, &self.session)),
+            false,
+        );
         let mut idle = IdleTimer::new(self.session.wait_timeout());
         loop {
             self.io.reset_sequence();
@@ -141,10 +148,20 @@ impl Connection {
             }
             self.session.await_command();
             idle.begin(self.session.wait_timeout());
+            let in_transaction = self.session.status().in_transaction;
+            let closed = async {
+                if !is_closing {
+                    (&mut closing).await;
+                    is_closing = true;
+                }
+                if in_transaction {
+                    close_requested(&self.drained, &self.session).await;
+                }
+            };
             let payload = tokio::select! {
                 biased;
                 payload = self.io.read_packet() => payload,
-                _ = &mut close_requested => {
+                () = closed => {
                     self.put_err(&Error::server_shutdown());
                     return CommandLoopExit::Aborted;
                 }

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use ilmenite_session::NodeServices;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 /// The time limit for the read that shows that the store is available. The store's client would otherwise
 /// retry for much longer than a load balancer waits.
@@ -45,23 +45,29 @@ impl Readiness {
     }
 }
 
-pub(crate) fn routes(engine: Arc<NodeServices>) -> Router {
+/// Returns the routes of a node, which is not ready from `draining` on.
+pub(crate) fn node_routes(engine: Arc<NodeServices>, draining: CancellationToken) -> Router {
     let latest = Mutex::new(None);
+    let readiness = Arc::new(Readiness { engine, latest });
+    routes(move || {
+        let (readiness, is_draining) = (readiness.clone(), draining.is_cancelled());
+        async move { !is_draining && readiness.is_ready().await }
+    })
+}
+
+pub(crate) fn routes<F>(is_ready: impl Fn() -> F + Clone + Send + Sync + 'static) -> Router
+where
+    F: Future<Output = bool> + Send,
+{
+    let readiness = || async move {
+        match is_ready().await {
+            true => respond(StatusCode::OK, "ok\n"),
+            false => respond(StatusCode::SERVICE_UNAVAILABLE, "not ready\n"),
+        }
+    };
     Router::new()
-        .route("/healthz", get(liveness))
+        .route("/healthz", get(|| async { respond(StatusCode::OK, "ok\n") }))
         .route("/readyz", get(readiness))
-        .with_state(Arc::new(Readiness { engine, latest }))
-}
-
-async fn liveness() -> Response {
-    respond(StatusCode::OK, "ok\n")
-}
-
-async fn readiness(State(readiness): State<Arc<Readiness>>) -> Response {
-    match readiness.is_ready().await {
-        true => respond(StatusCode::OK, "ok\n"),
-        false => respond(StatusCode::SERVICE_UNAVAILABLE, "not ready\n"),
-    }
 }
 
 fn respond(status: StatusCode, text: &'static str) -> Response {

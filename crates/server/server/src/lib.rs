@@ -9,7 +9,8 @@
 //! - `connection` runs the command loop, for the codes in `command`. `reply`, `sink`, `values` and `cursor`
 //!   encode the responses, and `idle_timer` enforces `wait_timeout`. `dump` sends the binary log.
 //! - `status_listener`, `status`, `health`, `metrics` and `job_routes` serve the status port. `peers` and
-//!   `shuffle` carry requests between nodes. `worker_server` opens the status port of a worker.
+//!   `shuffle` carry requests between nodes. `worker_server` opens the status port of a worker, and
+//!   `store_status` that of a standby or a store.
 //! - `webhook` sends schema change events to an external URL.
 
 // A statement's future type is nested more deeply than the compiler's default recursion limit allows.
@@ -40,6 +41,7 @@ mod shuffle;
 mod sink;
 mod status;
 mod status_listener;
+mod store_status;
 mod stream;
 mod tls;
 mod values;
@@ -48,4 +50,5 @@ mod worker_server;
 
 pub use listeners::{ListenConfig, ServerError};
 pub use server::{Server, ServerConfig};
-pub use worker_server::{WorkerServer, WorkerServerConfig};
+pub use store_status::{StatusPortConfig, StatusSource, StoreStatusServer};
+pub use worker_server::WorkerServer;

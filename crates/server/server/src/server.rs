@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -24,6 +25,10 @@ use crate::status_listener::StatusListener;
 use crate::tls::{self, Acceptors};
 use crate::{status, webhook};
 
+/// The time for a connection to send its last response and close.
+const CLOSING: Duration = Duration::from_secs(1);
+const DRAIN_POLL: Duration = Duration::from_millis(2);
+
 pub struct ServerConfig {
     pub listen: ListenConfig,
     /// The address at which other nodes and clients reach this node. Defaults to the host that it listens on.
@@ -43,6 +48,8 @@ pub struct Server {
     status_address: SocketAddr,
     socket_file: Mutex<Option<SocketFile>>,
     stop: CancellationToken,
+    /// Cancelled when the grace period after `stop` has ended.
+    drained: CancellationToken,
     connections: TaskTracker,
 }
 
@@ -62,28 +69,29 @@ impl Server {
             }
             .unzip();
             engine.listens_at(address);
-            let stop = CancellationToken::new();
+            let (stop, drained) = (CancellationToken::new(), CancellationToken::new());
             let connections = TaskTracker::new();
             let shared = Arc::new(SharedServerState {
                 engine: engine.clone(),
                 tls: tls.clone(),
                 key: PasswordKey::default(),
                 stop: stop.clone(),
+                drained: drained.clone(),
                 admission: Admission::default(),
                 clients: Arc::default(),
             });
             engine.on_reload_tls(Box::new(move || tls.reload()));
-            tokio::spawn(shared.clients.clone().watch(engine.clone(), stop.clone()));
+            tokio::spawn(shared.clients.clone().watch(engine.clone(), drained.clone()));
             let advertised = config.advertise_address.unwrap_or_else(|| listen.host.clone());
             let console = ConsoleConfig {
                 engine: engine.clone(),
                 statements: config.statements.clone(),
                 hosts: vec![listen.host, advertised.clone()],
                 metrics_token: config.metrics_token,
-                stop: stop.clone(),
+                stop: drained.clone(),
             };
             let door = StatusListener::new(status_listener, shared.tls.clone());
-            tokio::spawn(status::serve(door, console));
+            tokio::spawn(status::serve(door, console, stop.clone()));
             webhook::start(&engine, &stop);
             let socket_listener = socket_listener.map(ClientListener::Unix);
             for listener in [ClientListener::Tcp(listener)].into_iter().chain(socket_listener) {
@@ -105,6 +113,7 @@ impl Server {
                 status_address,
                 socket_file: Mutex::new(socket_file),
                 stop,
+                drained,
                 connections,
             })
         })
@@ -119,25 +128,41 @@ impl Server {
         self.status_address
     }
 
-    /// Stops accepting connections and closes idle connections immediately. Busy connections close after
-    /// their current statement, which is interrupted if it is still running after `timeout`.
+    /// Turns unready, stops accepting connections, and closes each connection once it has no statement and no
+    /// transaction. After `timeout`, it interrupts the statements and closes the remaining connections.
     pub async fn shutdown(&self, timeout: Duration) {
         let socket_file = self.socket_file.lock().take();
         if let Some(file) = socket_file {
             file.remove();
         }
         self.stop.cancel();
-        self.connections.close();
-        if tokio::time::timeout(timeout, self.connections.wait())
-            .await
-            .is_err()
-        {
+        let is_drained = self.wait_for_connections(timeout).await;
+        self.drained.cancel();
+        if !is_drained {
             tracing::warn!(
-                "the shutdown timeout expired; interrupting the statements that are still running"
+                "the shutdown timeout expired; interrupting the statements and transactions that are still running"
             );
             self.engine.interrupt_all();
-            let _ = tokio::time::timeout(Duration::from_secs(1), self.connections.wait()).await;
+            self.wait_for_connections(CLOSING).await;
         }
+    }
+
+    /// Gives the connection that has requested a switchover time to report its outcome.
+    pub async fn finish_switchover(&self) {
+        self.connections.close();
+        // A client that does not read its result loses it.
+        let _ = tokio::time::timeout(CLOSING, self.connections.wait()).await;
+    }
+
+    /// Returns whether all connections end within `timeout`, except for one that waits for a switchover.
+    async fn wait_for_connections(&self, timeout: Duration) -> bool {
+        let spared = || usize::from(self.engine.switchover_connection.load(Ordering::SeqCst) != 0);
+        let waiting = async {
+            while self.connections.len() > spared() {
+                tokio::time::sleep(DRAIN_POLL).await;
+            }
+        };
+        tokio::time::timeout(timeout, waiting).await.is_ok()
     }
 }
 

@@ -18,7 +18,8 @@ use crate::peers::is_of_a_node;
 use crate::status_listener::{RequestPeer, StatusListener, with_peer};
 use crate::{health, job_routes, shuffle};
 
-pub(crate) async fn serve(door: StatusListener, config: ConsoleConfig) {
+/// Serves the status port of a SQL node, which is not ready from `draining` on.
+pub(crate) async fn serve(door: StatusListener, config: ConsoleConfig, draining: CancellationToken) {
     let (engine, stop) = (config.engine.clone(), config.stop.clone());
     let monitoring = monitoring_routes().merge(job_routes::routes());
     let console = ilmenite_console::router(config, monitoring.with_state(engine.clone()));
@@ -26,7 +27,7 @@ pub(crate) async fn serve(door: StatusListener, config: ConsoleConfig) {
         .route(shuffle::PATH, post(shuffle::receive))
         .with_state(shuffle::ShuffleEndpoint::new(engine.clone()));
     let routes = console.layer(map_request(with_peer)).merge(shuffle);
-    serve_routes(door, routes, engine, stop).await;
+    serve_routes(door, routes, engine, draining, stop).await;
 }
 
 /// Serves the status port of a worker, which has no console, no job routes and no `/shuffle`.
@@ -38,8 +39,15 @@ pub(crate) async fn serve_for_worker(
     stop: CancellationToken,
 ) {
     let monitoring = monitoring_routes().with_state(engine.clone());
-    let routes = ilmenite_console::worker_router(hosts, metrics_token, monitoring);
-    serve_routes(door, routes.layer(map_request(with_peer)), engine, stop).await;
+    let routes = ilmenite_console::monitoring_router(hosts, metrics_token, monitoring);
+    serve_routes(
+        door,
+        routes.layer(map_request(with_peer)),
+        engine,
+        stop.clone(),
+        stop,
+    )
+    .await;
 }
 
 fn monitoring_routes() -> Router<Arc<NodeServices>> {
@@ -53,12 +61,21 @@ async fn serve_routes(
     door: StatusListener,
     routes: Router,
     engine: Arc<NodeServices>,
+    draining: CancellationToken,
     stop: CancellationToken,
 ) {
     let wake = Router::new()
         .route("/wake/{topics}", post(woken))
         .with_state(engine.clone());
-    let app = routes.merge(wake).merge(health::routes(engine));
+    serve_app(
+        door,
+        routes.merge(wake).merge(health::node_routes(engine, draining)),
+        stop,
+    )
+    .await;
+}
+
+pub(crate) async fn serve_app(door: StatusListener, app: Router, stop: CancellationToken) {
     let served = axum::serve(door, app.into_make_service_with_connect_info::<RequestPeer>())
         .with_graceful_shutdown(async move { stop.cancelled().await })
         .await;
@@ -86,7 +103,11 @@ async fn woken(
 }
 
 async fn metrics(State(engine): State<Arc<NodeServices>>) -> Response {
-    match crate::metrics::render(&engine) {
+    metrics_response(crate::metrics::render(&engine))
+}
+
+pub(crate) fn metrics_response(text: prometheus::Result<String>) -> Response {
+    match text {
         Ok(text) => ([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response(),
         Err(e) => job_routes::failure(StatusCode::INTERNAL_SERVER_ERROR, e),
     }

@@ -6,26 +6,14 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use ilmenite_session::NodeServices;
-use ilmenite_tls::PemFiles;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::listeners::{ServerError, listen_on_tcp};
 use crate::server::register_transports;
 use crate::status;
 use crate::status_listener::StatusListener;
+use crate::store_status::StatusPortConfig;
 use crate::tls::{self, Acceptors};
-
-pub struct WorkerServerConfig {
-    pub host: String,
-    /// The status port. 0 selects any free port.
-    pub status_port: u16,
-    /// The TLS certificate and key files. Replaced files take effect for new connections.
-    pub tls: PemFiles,
-    /// The address at which other nodes reach this node. Defaults to `host`.
-    pub advertise_address: Option<String>,
-    /// A token that lets remote clients read `/metrics` and `/status`.
-    pub metrics_token: Option<String>,
-}
 
 /// A worker's open status port. Dropping it closes the port.
 pub struct WorkerServer {
@@ -37,7 +25,7 @@ impl WorkerServer {
     /// Opens the port, and then lets the worker run the subtasks that it has claimed.
     pub fn start(
         engine: Arc<NodeServices>,
-        config: WorkerServerConfig,
+        config: StatusPortConfig,
     ) -> BoxFuture<'static, Result<WorkerServer, ServerError>> {
         Box::pin(async move {
             let tls = Acceptors::new(config.tls, tls::acceptor).map_err(ServerError::Tls)?;

@@ -14,10 +14,6 @@ pub(crate) fn fixed_variables(
     data_dir: &Path,
     spill_dir: &Path,
 ) -> Vec<(&'static str, String)> {
-    let hostname = std::fs::read_to_string("/proc/sys/kernel/hostname")
-        .unwrap_or_default()
-        .trim()
-        .to_string();
     let slow_log = data_dir.join("slow.log");
     let slow_log = std::path::absolute(&slow_log).unwrap_or(slow_log);
     let mut fixed = vec![
@@ -26,7 +22,7 @@ pub(crate) fn fixed_variables(
             "version_comment",
             format!("Ilmenite {}", env!("CARGO_PKG_VERSION")),
         ),
-        ("hostname", hostname),
+        ("hostname", ilmenite_base::host::name()),
         ("system_time_zone", system_time_zone()),
         ("datadir", data_dir.display().to_string()),
         ("slow_query_log_file", slow_log.display().to_string()),

@@ -99,6 +99,8 @@ pub struct NodeServicesConfig {
     pub slots: u32,
     /// How long the node may be unreachable before other nodes proceed without it.
     pub lease: Duration,
+    /// See `CatalogConfig::process_lock`.
+    pub process_lock: String,
 }
 
 impl NodeServicesConfig {
@@ -117,6 +119,7 @@ impl NodeServicesConfig {
             service_scope: String::new(),
             slots,
             lease: CatalogConfig::DEFAULT_LEASE,
+            process_lock: String::new(),
         }
     }
 }
@@ -186,6 +189,9 @@ pub struct NodeServices {
     pub programs: OnceLock<Arc<dyn crate::context::StoredPrograms>>,
     /// Cancelled by the SHUTDOWN statement, to make the process stop as it does on SIGTERM.
     pub shutdown_request: CancellationToken,
+    /// The id of the connection that waits in ADMIN SWITCHOVER, or 0. A shutdown neither waits for it nor
+    /// interrupts it, so that it can report the outcome.
+    pub switchover_connection: AtomicU64,
     stop: CancellationToken,
 }
 
@@ -222,6 +228,7 @@ impl NodeServices {
                 local_id,
                 slots: config.slots,
                 lease: config.lease,
+                process_lock: config.process_lock,
                 // With an exclusive store this is the only node, because a process starts one node and no
                 // other process can open the store.
                 alone: config.store.exclusive(),
@@ -275,6 +282,7 @@ impl NodeServices {
                 gtids: OnceLock::new(),
                 programs: OnceLock::new(),
                 shutdown_request: CancellationToken::new(),
+                switchover_connection: AtomicU64::new(0),
                 stop: CancellationToken::new(),
             });
             engine.load_settings().await?;
@@ -580,7 +588,8 @@ impl NodeServices {
 
     /// Interrupts every running statement.
     pub fn interrupt_all(&self) {
-        for session in self.registry.all() {
+        let spared = self.switchover_connection.load(Ordering::SeqCst);
+        for session in self.registry.all().iter().filter(|session| session.id != spared) {
             session.stop_statement(StopReason::ClientGone);
         }
     }
@@ -605,6 +614,7 @@ impl NodeServices {
             "owner_id": owner,
             "is_owner": self.catalog.owner_term().is_some(),
             "problem": problem,
+            "standbys": self.store.shipping().map(|shipping| shipping.standbys),
         })
     }
 

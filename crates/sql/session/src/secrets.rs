@@ -5,12 +5,14 @@
 //! 1. [`SecretKind::seal`] encrypts each secret with a new key. The caller stores only the ciphertext, and the
 //!    key is a file on this node (`key_files`).
 //! 2. [`SecretKind::maintain_keys`] copies the key to the other SQL nodes (`exchange`), so that any of them
-//!    can [`reveal`] the secret after a failover.
+//!    can [`reveal`] the secret after a failover. A switchover passes the keys to the standby (`handover`).
 //! 3. Once no row refers to a key, each node destroys its file, which makes all copies of the ciphertext
 //!    useless. A ciphertext that has left the store must never be stored again.
 
 mod cipher;
+mod envelope;
 mod exchange;
+mod handover;
 mod key_files;
 
 use std::sync::Arc;
@@ -24,6 +26,7 @@ use ilmenite_store::StoreRef;
 use crate::NodeServices;
 use cipher::Key;
 pub use exchange::KeyRequest;
+pub use handover::KeyHandover;
 pub(crate) use key_files::KeyFiles;
 
 /// The start of a sealed secret, which continues with `KEY_NAME:CIPHERTEXT`. Neither a URL nor a MySQL

@@ -7,6 +7,7 @@ use ilmenite_testkit::data_directory;
 use super::fixture::{PASSWORD, ServerPair, run_all};
 use crate::support::cluster::{Cluster, lease_arg};
 use crate::support::replication::{assert_same_rows, catch_up, replica_status, start_source};
+use crate::support::shipping::{spawn_member, wait_for_standby};
 use crate::support::{Server, binary, files_below, output, run, value, wait_until};
 
 /// Starts an Ilmenite source with the account `mover` and the table `test.t`.
@@ -107,6 +108,22 @@ async fn password_is_not_stored_in_clear_and_a_standby_asks_for_it() {
     standby.restart().await;
     migrate(&source, &standby, &["cancel"], 0).await;
     run(&mut standby.connect().await, "DELETE FROM t").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn migration_continues_with_its_password_after_a_switchover() {
+    let archive = data_directory();
+    let shipping = ["--ship-to", &format!("file://{}", archive.path().display())];
+    let (source, leader) = tokio::join!(source_with_account(), Server::with_args(&shipping));
+    let mut standby = spawn_member(&[&shipping[..], &["--standby"]].concat(), &[]);
+    migrate(&source, &leader, &["--follow", "test"], 0).await;
+    wait_for_standby(&leader, "following").await;
+    run(&mut leader.connect().await, "ADMIN SWITCHOVER").await;
+    standby.ready(0).await;
+    assert_follows(&source, &standby).await;
+    migrate(&source, &standby, &["verify"], 0).await;
+    wait_for_keys(&leader, 0).await;
+    assert!(!occurs_below(standby.dir(), PASSWORD) && !occurs_below(archive.path(), PASSWORD));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -170,6 +170,8 @@ pub enum Admin {
     },
     ChecksumTables(Vec<TableName>),
     Migration(MigrationStatement),
+    ShowStandbys,
+    Switchover,
     /// An unsupported command, such as ADMIN RECOVER INDEX, with its name for the error message.
     Unsupported(&'static str),
 }

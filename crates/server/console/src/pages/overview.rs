@@ -31,6 +31,7 @@ impl Page for Overview {
             queries::first(SHOWN + 1, &queries::jobs(ACTIVE_JOBS, "")),
             queries::MIGRATIONS.into(),
             queries::REPLICA.into(),
+            queries::STANDBYS.into(),
         ])
     }
 
@@ -39,12 +40,13 @@ impl Page for Overview {
     }
 
     fn body(&self, results: &BatchResults, _: &SessionUser) -> Markup {
-        let [nodes, connections, jobs, migrations, replica] = &results.results[..] else {
+        let [nodes, connections, jobs, migrations, replica, standbys] = &results.results[..] else {
             return html! {};
         };
         html! {
             h1 { "Overview" }
             (replication::alerts(migrations, replica))
+            (super::standbys::alerts(standbys))
             dl.tiles {
                 @if let Ok(nodes) = nodes { (load_tiles(nodes)) }
                 @if let Ok(connections) = connections { (connection_tile(connections, results.has_process_privilege)) }

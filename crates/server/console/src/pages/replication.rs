@@ -1,4 +1,5 @@
-//! Renders this server's two roles in replication: its replica, and its binary log with that log's readers.
+//! Renders this server's roles in replication: its replica, its binary log with that log's readers, and the
+//! standbys of its store.
 
 use axum::response::Response;
 use ilmenite_error::Result;
@@ -41,6 +42,7 @@ impl Page for Replication {
                 queries::REPLICA,
                 "SHOW BINARY LOGS",
                 "SHOW REPLICAS",
+                queries::STANDBYS,
             ]
             .map(String::from),
         )
@@ -51,7 +53,7 @@ impl Page for Replication {
     }
 
     fn body(&self, results: &BatchResults, _: &SessionUser) -> Markup {
-        let [migrations, status, files, readers] = &results.results[..] else {
+        let [migrations, status, files, readers, standbys] = &results.results[..] else {
             return html! {};
         };
         let job = migrations.as_ref().ok().and_then(replicating);
@@ -71,6 +73,8 @@ impl Page for Replication {
                 h2 { "Connected replicas" }
                 (widgets::rows_or_message(Some(readers), "No replica is connected.", connected_replicas))
             }
+            h2 { "Standbys" }
+            (widgets::rows_or_message(Some(standbys), "No standby follows this store.", super::standbys::table))
         }
     }
 

@@ -1,7 +1,7 @@
 //! Passes the key of a secret from one SQL node to another.
 //!
-//! Requests between nodes travel through the store, and so remain in its files. The key is therefore
-//! encrypted after an X25519 agreement between two private keys that exist only in memory, for one request.
+//! Requests between nodes travel through the store, and so remain in its files. The key therefore
+//! travels in an `Envelope`.
 
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -9,13 +9,11 @@ use futures::stream::FuturesUnordered;
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{NodeInfo, NodeRole};
 use ilmenite_error::{Error, Result};
-use ring::agreement::{EphemeralPrivateKey, UnparsedPublicKey, X25519, agree_ephemeral};
-use ring::digest::{SHA256, digest};
-use ring::rand::SystemRandom;
 use serde::{Deserialize, Serialize};
 
 use super::KeyFiles;
-use super::cipher::{self, Key};
+use super::cipher::Key;
+use super::envelope::{Envelope, Recipient};
 use crate::{NodeRequest, NodeServices};
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -24,34 +22,10 @@ pub struct KeyRequest {
     public_key: Vec<u8>,
 }
 
-#[derive(Serialize, Deserialize)]
-pub(crate) struct KeyResponse {
-    public_key: Vec<u8>,
-    ciphertext: String,
-}
-
-fn key_pair() -> Option<(EphemeralPrivateKey, Vec<u8>)> {
-    let private_key = EphemeralPrivateKey::generate(&X25519, &SystemRandom::new()).ok()?;
-    let public_key = private_key.compute_public_key().ok()?.as_ref().to_vec();
-    Some((private_key, public_key))
-}
-
-fn transport_key(own: EphemeralPrivateKey, peer: &[u8]) -> Option<Key> {
-    let hash = agree_ephemeral(own, &UnparsedPublicKey::new(&X25519, peer), |shared| {
-        digest(&SHA256, shared)
-    });
-    hash.ok()?.as_ref().try_into().ok()
-}
-
 impl KeyRequest {
     /// Returns the encrypted key, or `None` if this node cannot provide it.
-    pub(crate) fn answer(&self, keys: &KeyFiles) -> Option<KeyResponse> {
-        let (key, (private_key, public_key)) = (keys.read(&self.name).ok()??, key_pair()?);
-        let ciphertext = cipher::encrypt(&transport_key(private_key, &self.public_key)?, &key)?;
-        Some(KeyResponse {
-            public_key,
-            ciphertext,
-        })
+    pub(crate) fn answer(&self, keys: &KeyFiles) -> Option<Envelope> {
+        Envelope::seal(&self.public_key, &keys.read(&self.name).ok()??)
     }
 }
 
@@ -81,10 +55,10 @@ pub(super) fn fetch<'a>(services: &'a NodeServices, name: &'a str) -> BoxFuture<
 }
 
 async fn request(services: &NodeServices, node: NodeInfo, name: &str) -> Result<Option<Key>> {
-    let (private_key, public_key) = key_pair().ok_or_else(|| Error::bug("cannot generate a key pair"))?;
+    let recipient = Recipient::new().ok_or_else(|| Error::bug("cannot generate a key pair"))?;
     let request = NodeRequest::SecretKey(KeyRequest {
         name: name.to_owned(),
-        public_key,
+        public_key: recipient.public_key.clone(),
     });
     let responses = services.ask(std::slice::from_ref(&node), &request).await?;
     let response = responses.get(&node.id).ok_or_else(|| {
@@ -94,13 +68,5 @@ async fn request(services: &NodeServices, node: NodeInfo, name: &str) -> Result<
         );
         Error::other(ErrorClass::Transient, message)
     })?;
-    Ok(serde_json::from_str(response)
-        .ok()
-        .and_then(|response: KeyResponse| {
-            let key = cipher::decrypt(
-                &transport_key(private_key, &response.public_key)?,
-                &response.ciphertext,
-            )?;
-            key.try_into().ok()
-        }))
+    Ok(recipient.open(response).and_then(|key| key.try_into().ok()))
 }

@@ -164,6 +164,7 @@ impl ScriptSimulator {
                 | Admin::CompleteJobs(_)
                 | Admin::CancelJobs(_)
                 | Admin::Migration(_)
+                | Admin::Switchover
                 | Admin::Unsupported(_),
             )
             | Statement::Backup(_)
