@@ -158,9 +158,10 @@ impl Session {
             Err(Error::bug(format!("internal error: {text}")))
         });
         // An interrupted expression returns a generic error, because it does not know why it was interrupted.
-        // Replace that error with the one for the statement's actual stop reason.
+        // Replace that error if the stop reason has another one. Otherwise keep it, because it may name a job
+        // that continues.
         let result = match result {
-            Err(e) if e.code == code::query_interrupted && statement.stop_reason().is_some() => {
+            Err(e) if e.code == code::query_interrupted && statement.stop_error().code != e.code => {
                 Err(statement.stop_error())
             }
             other => other.map_err(|error| self.ctx.name_conflict(error)),

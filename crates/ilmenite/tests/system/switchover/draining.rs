@@ -39,6 +39,29 @@ async fn stopping_node_turns_unready_and_finishes_its_transactions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn stopping_node_tells_a_client_that_its_job_continues() {
+    let mut server = Server::with_args(&["--drain-ms=100"]).await;
+    let (conn, observer) = (&mut server.connect().await, &mut server.connect().await);
+    run(conn, "CREATE TABLE t (id INT)").await;
+    run(conn, "INSERT INTO t VALUES (1)").await;
+    run(conn, "SET ilmenite_ddl_postpone_publish = ON").await;
+    let stopping = async {
+        let jobs =
+            "SELECT 1 FROM information_schema.ddl_jobs WHERE END_TIME IS NULL AND QUERY LIKE '%INDEX%'";
+        while rows(observer, jobs).await.is_empty() {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+        server.stop().await;
+    };
+    let altering = async { tokio::join!(conn.query_drop("CREATE INDEX i ON t (id)"), stopping).0 };
+    let error = within(120, "the node stops", altering).await.unwrap_err();
+    assert!(
+        error.to_string().contains("continues in the background"),
+        "{error}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn restarted_node_ends_the_lease_of_its_crashed_run() {
     let mut cluster = Cluster::start(2, &[], &["--node-lease-ms=600000"]).await;
     for (at, sql) in ["CREATE TABLE t (id INT)", "CREATE INDEX i ON t (id)"]
