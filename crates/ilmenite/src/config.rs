@@ -364,6 +364,10 @@ pub(crate) struct StoreArgs {
     #[arg(hide = true)]
     pub pretend_stores: Option<u64>,
 
+    /// For tests: the grace period for open transactions in a switchover [default: 4000]
+    #[arg(long, value_name = "MS", hide = true)]
+    pub drain_ms: Option<u64>,
+
     /// Log level (error, warn, info, debug, trace) or a filter such as info,ilmenite_store=debug [default:
     /// info]
     #[arg(

@@ -28,7 +28,7 @@ use crate::units::ByteSize;
 use crate::{exposure, file_permissions, restart, systemd};
 
 /// The default grace period for running statements and transactions after SIGTERM, and in a switchover.
-const DRAIN: Duration = Duration::from_secs(4);
+pub(crate) const DRAIN: Duration = Duration::from_secs(4);
 
 pub(crate) async fn run(args: ServerArgs, inputs: CheckedInputs) -> Result<(), String> {
     let mut shutdown_signal = std::pin::pin!(shutdown_signal()?);

@@ -15,7 +15,7 @@ use crate::shipping::{InProcessStore, ShippingProcess, StoreStopReason};
 use crate::startup::shutdown_signal;
 use crate::store_status::OfStore;
 use crate::units::ByteSize;
-use crate::{exposure, restart, systemd};
+use crate::{exposure, restart, serve, systemd};
 
 /// The grace period for in-flight requests after SIGTERM. Streams that clients still hold open are then
 /// closed.
@@ -92,6 +92,9 @@ pub(crate) async fn run(args: StoreArgs) -> Result<(), String> {
     };
     drop(status_server);
     if let Some(StoreStopReason::Switchover(switchover)) = ended {
+        server
+            .drain(args.drain_ms.map_or(serve::DRAIN, Duration::from_millis))
+            .await;
         server.stop(SWITCHOVER_DRAIN).await;
         own.hand_over(*switchover).await;
         return restart::restart_unless(shutdown_signal);

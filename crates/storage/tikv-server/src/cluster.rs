@@ -11,6 +11,7 @@ use ilmenite_proto::metapb;
 use ilmenite_store::{Error, KeyRange, Result};
 use ilmenite_tls::PemFiles;
 
+use crate::drain::Drain;
 use crate::faults::Faults;
 use crate::ids::ClusterIdAllocator;
 use crate::import_files::PendingFiles;
@@ -62,11 +63,12 @@ pub(crate) struct Cluster {
     pub txns: TwoPhase,
     pub regions: Regions,
     pub ids: Arc<ClusterIdAllocator>,
+    pub drain: Drain,
     pub faults: Faults,
     pub files: PendingFiles,
     pub lock_records: LockRecordModel,
     /// The first request on which a real TiKV would have panicked. It is set only in testing mode.
-    pub failed_assertion: Arc<OnceLock<&'static str>>,
+    pub failed_assertion: OnceLock<&'static str>,
     pub options: ServerOptions,
     pub cluster_id: u64,
     started: i64,
@@ -105,8 +107,9 @@ impl Cluster {
             txns,
             regions,
             ids,
+            drain: Drain::default(),
             faults: Faults::default(),
-            failed_assertion: Arc::default(),
+            failed_assertion: OnceLock::new(),
             files: PendingFiles::default(),
             lock_records: LockRecordModel::new(options.testing),
             options,

@@ -9,7 +9,7 @@
 //! The main modules are:
 //! - `pd`, `tikv`, `import` and `debug_services`: the PD, transactional, SST import, debug and fault
 //!   injection services.
-//! - `change_feed`: the change data capture service. `admin`: standbys and switchovers.
+//! - `change_feed`: the change data capture service. `admin` and `drain`: standbys and switchovers.
 //! - `region_request`: the handling that all region requests share.
 //! - `convert`: conversion between protocol messages and the embedded engine's types.
 //! - `cluster`, `regions` and `ids`: the shared state, the region map and the ID allocator.
@@ -23,6 +23,7 @@ mod change_feed;
 mod cluster;
 mod convert;
 mod debug_services;
+mod drain;
 mod faults;
 mod ids;
 mod import;
@@ -38,7 +39,7 @@ mod tikv;
 use std::future::ready;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -94,7 +95,7 @@ pub struct Server {
     address: SocketAddr,
     stop: watch::Sender<bool>,
     tasks: Vec<JoinHandle<()>>,
-    failed_assertion: Arc<OnceLock<&'static str>>,
+    cluster: Arc<Cluster>,
     _background: BackgroundRuntime,
 }
 
@@ -148,7 +149,7 @@ impl Server {
                 address,
                 stop,
                 tasks,
-                failed_assertion: cluster.failed_assertion.clone(),
+                cluster,
                 _background: background,
             })
         })
@@ -157,6 +158,17 @@ impl Server {
     /// Returns the address that the server listens on.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Makes new transactions wait for the next leader, and waits up to `limit` for the others to release their locks.
+    pub async fn drain(&self, limit: Duration) {
+        match tokio::time::timeout(limit, drain::run(&self.cluster)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::warn!(%error, "cannot wait for the open transactions"),
+            Err(_) => {
+                tracing::warn!("the drain timed out; the transactions that still hold row locks will fail")
+            }
+        }
     }
 
     /// Stops accepting connections, waits up to `limit` for in-flight requests, and then aborts the rest.
@@ -179,7 +191,7 @@ impl Drop for Server {
         for task in &self.tasks {
             task.abort();
         }
-        if let Some(violation) = self.failed_assertion.get()
+        if let Some(violation) = self.cluster.failed_assertion.get()
             && !std::thread::panicking()
         {
             panic!("a real TiKV would panic on {violation}");

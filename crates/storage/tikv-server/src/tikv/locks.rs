@@ -27,6 +27,8 @@ pub(super) async fn lock(
     for m in &request.mutations {
         region.check_key(&m.key)?;
     }
+    let region_id = request.context.as_ref().map_or(0, |context| context.region_id);
+    s.0.drain.admit(Timestamp(request.start_version), region_id)?;
     s.0.assert_operations(&request.mutations, true)?;
     let keys: Vec<Bytes> = request.mutations.iter().map(|m| own(&m.key)).collect();
     let force = request.wake_up_mode() == PessimisticLockWakeUpMode::WakeUpModeForceLock && keys.len() == 1;
