@@ -18,7 +18,14 @@ pub(crate) use transfer::{BackupArgs, ExportArgs, ImportArgs, RestoreArgs, backu
 
 pub(crate) async fn switch_over(server: ClientArgs) -> Result<(), String> {
     let mut conn = server.connect(None).await?;
-    let leader: Option<String> = conn.query_first("ADMIN SWITCHOVER").await.map_err(text)?;
+    let failed = |error| match error {
+        mysql_async::Error::Server(_) => text(error),
+        _ => format!(
+            "lost the connection, so the switchover may or may not have happened; check /readyz of both servers \
+             ({error})"
+        ),
+    };
+    let leader: Option<String> = conn.query_first("ADMIN SWITCHOVER").await.map_err(failed)?;
     println!("{} has taken over", leader.unwrap_or_default());
     Ok(())
 }

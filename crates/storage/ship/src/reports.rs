@@ -61,6 +61,10 @@ pub(crate) struct Report {
     /// The number of the last segment that the standby has applied, if that segment announces a switchover.
     pub announced_at: Option<u64>,
     pub log_bin: bool,
+    /// Whether the standby would ship synchronously as the leader.
+    pub sync: bool,
+    /// Whether the standby would hold a lease as the leader.
+    pub has_lease: bool,
     /// The result of `KeyTransfer::public_key`.
     pub public_key: Option<Vec<u8>>,
 }
@@ -150,6 +154,8 @@ impl StandbyMonitor {
                 written_ms: clock::wall_ms(),
                 announced_at,
                 log_bin: ship.log_bin,
+                sync: ship.sync,
+                has_lease: ship.lease.is_some(),
                 public_key: ship.keys.as_ref().and_then(|keys| keys.public_key()),
             };
             if let Err(error) = archive.put_in(REPORTS, id, &report).await {
@@ -168,6 +174,8 @@ pub(crate) struct StandbyWatch {
     pub options: ShipOptions,
     /// The latest report of each standby, and its age at the given time.
     reports: BTreeMap<String, (Report, Duration, Instant)>,
+    /// The last report of the leader's own directory, if it has been a standby.
+    own_report: Option<Report>,
 }
 
 impl StandbyWatch {
@@ -177,6 +185,7 @@ impl StandbyWatch {
             log,
             options,
             reports: BTreeMap::new(),
+            own_report: None,
         }
     }
 
@@ -206,7 +215,7 @@ impl StandbyWatch {
         GREATEST_LAG_MS.set(present.filter_map(|standby| standby.lag_ms).max().unwrap_or(0) as i64);
         self.log.show(|shown| shown.standbys.clone_from(&standbys));
         read?;
-        self.forget_retired(&standbys).await;
+        self.forget_retired(&reports).await;
         Ok(reports)
     }
 
@@ -214,7 +223,11 @@ impl StandbyWatch {
         let own = self.log.show(|_| ()).writer;
         let found = self.archive.all_in::<Report>(REPORTS).await?;
         let mut known = std::mem::take(&mut self.reports);
-        for (id, report) in found.into_iter().filter(|(id, _)| *id != own) {
+        for (id, report) in found {
+            if id == own {
+                self.own_report = Some(report);
+                continue;
+            }
             // Only a report that the leader has not seen change needs synchronized clocks.
             let (age, at) = match known.remove(&id) {
                 Some((last, age, at)) if last.written_ms == report.written_ms => (age, at),
@@ -229,18 +242,17 @@ impl StandbyWatch {
         Ok(())
     }
 
-    /// Deletes the report of a missing standby after the retention period, or once another directory reports under
-    /// its name.
-    async fn forget_retired(&self, standbys: &[StandbyStatus]) {
-        for standby in standbys
-            .iter()
-            .filter(|standby| standby.state == StandbyState::Missing)
-        {
-            let replaces =
-                |other: &StandbyStatus| other.name == standby.name && other.state != StandbyState::Missing;
-            let is_expired = u128::from(standby.silent_ms) > self.options.retention.as_millis();
-            if (is_expired || standbys.iter().any(replaces))
-                && let Err(error) = self.archive.delete_in(REPORTS, &standby.id).await
+    /// Deletes the report of a missing standby after the retention period, or if another directory has since reported
+    /// under its name.
+    async fn forget_retired(&self, reports: &[Report]) {
+        let is_missing = |report: &&Report| report.status.state == StandbyState::Missing;
+        for missing in reports.iter().filter(is_missing) {
+            let replaces = |other: &Report| {
+                other.status.name == missing.status.name && other.written_ms > missing.written_ms
+            };
+            let is_expired = u128::from(missing.status.silent_ms) > self.options.retention.as_millis();
+            if (is_expired || reports.iter().chain(&self.own_report).any(replaces))
+                && let Err(error) = self.archive.delete_in(REPORTS, &missing.status.id).await
             {
                 tracing::debug!(%error, "cannot delete the report of a former standby");
             }

@@ -84,6 +84,12 @@ pub(crate) async fn serve(
             reply.map_err(|reason| ilmenite_store::Error::Invalid(format!("cannot switch over: {reason}")));
         if let (Ok(()), Ok(successor)) = (request.send(reply), successor) {
             tracing::warn!(successor = successor.status.name, "switching over to a standby");
+            if watch.options.sync && !successor.sync {
+                tracing::warn!("the new leader runs without --ship sync, so a failover can lose commits");
+            }
+            if watch.options.lease.is_some() && !successor.has_lease {
+                tracing::warn!("the new leader runs without a lease, so there will be no automatic failover");
+            }
             fail::fail_point!("switchover::prepared");
             drop(requests);
             // The receiver is gone only if the leader has been dropped.

@@ -363,6 +363,35 @@ async fn partitioned_leader_stops_before_the_standby_takes_over() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_forgets_the_earlier_directory_of_its_own_machine() {
+    let world = ShippingFixture::new();
+    let leader = world.lead().await;
+    let standbys = |leader: &Leader| leader.store.shipping().unwrap().standbys.len();
+    let earlier = tokio::spawn(world.standby("earlier").lead());
+    until("the first directory reports", || standbys(&leader) == 1).await;
+    put(&leader.store, "t1a", "shipped").await.unwrap();
+    shipped(&leader).await;
+    drop(leader);
+    earlier.abort();
+    assert!(earlier.await.is_err());
+    tokio::time::sleep(Duration::from_millis(5)).await;
+    let later = world.standby("later");
+    let takeover = later.failover_trigger();
+    let later = tokio::spawn(later.lead());
+    let reports = || {
+        let files = std::fs::read_dir(world.path("objects/standbys"))
+            .unwrap()
+            .flatten();
+        files.filter(|file| file.path().extension().is_none()).count()
+    };
+    until("the second directory reports", || reports() == 2).await;
+    takeover.notify_one();
+    let leader = later.await.unwrap().unwrap();
+    until("only the leader's report remains", || reports() == 1).await;
+    until("the leader has no standby", || standbys(&leader) == 0).await;
+}
+
 /// A missing, misplaced or corrupt segment or base backup part fails the restore with an error that names the
 /// object.
 #[tokio::test(flavor = "multi_thread")]
