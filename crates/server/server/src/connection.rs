@@ -9,7 +9,7 @@ use ahash::AHashMap;
 use bytes::{Buf, Bytes};
 use ilmenite_base::background;
 use ilmenite_base::lanes::{self, Lane};
-use ilmenite_base::memory::{MemoryExhausted, MemoryReservation};
+use ilmenite_base::memory::MemoryExhausted;
 use ilmenite_error::Error;
 use ilmenite_executor::{OkInfo, Spool, SpoolFiles};
 use ilmenite_frontend::Session;
@@ -26,46 +26,13 @@ use crate::disconnect_monitor::MonitoredClient;
 use crate::dump::{self, DumpEnd};
 use crate::idle_timer::IdleTimer;
 use crate::packet::{MalformedPacket, PacketIo, ReadError, Reader, put_lenenc_bytes};
+use crate::prepared_state::{LongData, PreparedStatementState};
 use crate::reply::{put_end, put_error, put_ok};
 use crate::sink::Sink;
 use crate::values::{ParamType, put_column, read_param};
 
 /// The length prefix that stands for NULL.
 const NULL_LENGTH: u8 = 0xfb;
-
-/// The protocol-level state of a prepared statement.
-#[derive(Default)]
-struct PreparedStatementState {
-    params: usize,
-    /// The most recently bound parameter types. Clients send the types once and then execute many times.
-    types: Vec<ParamType>,
-    long_data: AHashMap<u16, LongData>,
-    /// An error to report on the next execution, because `COM_STMT_SEND_LONG_DATA` has no response.
-    long_data_error: Option<Error>,
-    /// The rows of the last execution that the client has not fetched yet.
-    cursor: Option<Box<Spool>>,
-}
-
-impl PreparedStatementState {
-    /// Discards the parameter values received with `COM_STMT_SEND_LONG_DATA`, and any error from receiving
-    /// them. Those values apply to a single execution.
-    fn reset(&mut self) {
-        self.long_data = AHashMap::new();
-        self.long_data_error = None;
-    }
-
-    /// Discards the long data received so far, and makes the next execution fail with `error`.
-    fn fail(&mut self, error: impl Into<Error>) {
-        self.reset();
-        self.long_data_error = Some(error.into());
-    }
-}
-
-/// A parameter value that is sent in chunks with `COM_STMT_SEND_LONG_DATA`.
-struct LongData {
-    bytes: Vec<u8>,
-    held: MemoryReservation,
-}
 
 pub(crate) struct Connection {
     pub io: PacketIo,

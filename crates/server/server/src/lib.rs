@@ -8,6 +8,7 @@
 //! - `stream`, `compress` and `packet` turn the byte stream into protocol packets.
 //! - `connection` runs the command loop, for the codes in `command`. `reply`, `sink`, `values` and `cursor`
 //!   encode the responses, and `idle_timer` enforces `wait_timeout`. `dump` sends the binary log.
+//!   `prepared_state` holds parameters and cursors between commands.
 //! - `status_listener`, `status`, `health`, `metrics` and `job_routes` serve the status port. `peers` and
 //!   `shuffle` carry requests between nodes. `worker_server` opens the status port of a worker, and
 //!   `store_status` that of a standby or a store.
@@ -35,6 +36,7 @@ mod metrics;
 mod packet;
 mod password_key;
 mod peers;
+mod prepared_state;
 mod reply;
 mod server;
 mod shuffle;

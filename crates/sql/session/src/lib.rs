@@ -20,7 +20,7 @@
 //! The state that all sessions of a node share:
 //!
 //! - `node_services`: [`NodeServices`], with its startup, background tasks and shutdown. `version` holds
-//!   the version strings, and `fixed_variables` describes the process.
+//!   the version strings, `fixed_variables` describes the process, and `node_status` the node.
 //! - `login` and `roles`: the login steps and the initial roles.
 //! - `registry` and `connection_ids` track sessions, and `node_requests` sends KILL and other requests to all
 //!   nodes.
@@ -63,6 +63,7 @@ mod memory_watchdog;
 mod modified_row_counts;
 mod node_requests;
 mod node_services;
+mod node_status;
 pub mod program_state;
 pub mod programs;
 mod registry;
