@@ -88,6 +88,7 @@ async fn one_server_takes_writes_after_a_restart_of_the_standby() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: waits for a lease at each step"]
 async fn long_tier_one_server_takes_writes_while_the_other_stays_down() {
     crash_at_each(0, &STEPS_OF_LEADER, true).await;
     crash_at_each(1, &STEPS_OF_STANDBY, true).await;
