@@ -44,16 +44,17 @@ async fn stopping_node_tells_a_client_that_its_job_continues() {
     let (conn, observer) = (&mut server.connect().await, &mut server.connect().await);
     run(conn, "CREATE TABLE t (id INT)").await;
     run(conn, "INSERT INTO t VALUES (1)").await;
+    // This job never ends, so the next one stays queued.
     run(conn, "SET ilmenite_ddl_postpone_publish = ON").await;
+    run(conn, "CREATE INDEX postponed ON t (id)").await;
     let stopping = async {
-        let jobs =
-            "SELECT 1 FROM information_schema.ddl_jobs WHERE END_TIME IS NULL AND QUERY LIKE '%INDEX%'";
+        let jobs = "SELECT 1 FROM information_schema.ddl_jobs WHERE QUERY LIKE '%queued%'";
         while rows(observer, jobs).await.is_empty() {
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }
         server.stop().await;
     };
-    let altering = async { tokio::join!(conn.query_drop("CREATE INDEX i ON t (id)"), stopping).0 };
+    let altering = async { tokio::join!(conn.query_drop("CREATE INDEX queued ON t (id)"), stopping).0 };
     let error = within(120, "the node stops", altering).await.unwrap_err();
     assert!(
         error.to_string().contains("continues in the background"),
