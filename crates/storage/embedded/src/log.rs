@@ -163,8 +163,9 @@ impl Log {
     }
 
     /// Writes the record to the spool (the on-disk buffer of unshipped records) and returns the new end of
-    /// the log. Returns an error only if the disk has failed or the log is sealed. If the spool is full or otherwise unusable, the
-    /// record is dropped and the log restarts on a new timeline. The caller must hold the `order` mutex.
+    /// the log. Returns an error only if the disk has failed or the log is sealed. If the spool is full or
+    /// otherwise unusable, the record is dropped and the log restarts on a new timeline. The caller must hold the
+    /// `order` mutex.
     fn write(&self, record: &[u8]) -> Result<LogPosition> {
         self.check_appendable()?;
         let (place, mut end, waiting_bytes) = {
