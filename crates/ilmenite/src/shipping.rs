@@ -239,7 +239,7 @@ impl InProcessStore {
         }
     }
 
-    /// Closes the store in a switchover. Whatever the outcome, a restart then finds the directory's role.
+    /// Closes the store in a switchover. After success or failure, the next start determines the role.
     pub(crate) async fn hand_over(self, switchover: PreparedSwitchover) {
         let Some(leader) = self.leader else { return };
         match leader.hand_over(switchover).await {

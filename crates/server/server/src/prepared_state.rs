@@ -1,4 +1,4 @@
-//! What a connection keeps between the commands of a prepared statement.
+//! The parameter types, long data and cursor of a prepared statement.
 
 use ahash::AHashMap;
 use ilmenite_base::memory::MemoryReservation;

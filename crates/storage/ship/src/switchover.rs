@@ -151,8 +151,8 @@ impl Leader {
         }
     }
 
-    /// Closes the store, releases the log, and waits until the successor has claimed it. Whatever the outcome,
-    /// `Standby::lead` then finds the directory's role.
+    /// Closes the store, releases the log, and waits until the successor has claimed it. After success or
+    /// failure, `Standby::lead` determines the directory's role.
     pub async fn hand_over(self, switchover: PreparedSwitchover) -> Result<()> {
         let PreparedSwitchover { successor, outcome } = switchover;
         let handed_over = async {
