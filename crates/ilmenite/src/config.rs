@@ -194,6 +194,11 @@ pub(crate) struct ServerArgs {
     )]
     pub reserve_bytes: Option<ByteSize>,
 
+    /// With `on`, a server with an embedded store and no standby finalizes an upgrade at startup. With `off`, the
+    /// previous release can still open the data until ADMIN FINALIZE UPGRADE [default: on]
+    #[arg(long, env = "ILMENITE_AUTO_FINALIZE", value_enum, help_heading = "Storage")]
+    pub auto_finalize: Option<Switch>,
+
     /// Maximum number of subtasks that this node runs concurrently [default: one per CPU core]
     #[arg(long, env = "ILMENITE_SLOTS", help_heading = "Index builds")]
     pub slots: Option<u32>,

@@ -131,6 +131,8 @@ impl Node {
         startup::prepare_process(args);
         inputs.check_addresses(args).await?;
         let url = args.store();
+        // A standby that takes over does not finalize, because its former leader may not have reported yet.
+        let finalizes = args.auto_finalize != Some(Switch::Off) && !args.shipping.is_standby(url.as_ref());
         let (mut own, mut is_replicated) = (None, false);
         let (store, data_dir): (StoreRef, PathBuf) = match url.starts_with("tikv://") {
             true => {
@@ -161,7 +163,7 @@ impl Node {
                 let namer = crate::partition_names::namer(Some(&engine.catalog));
                 own.store.name_partitions_with(namer);
             }
-            match start_server(args, inputs, &engine).await {
+            match start_server(args, inputs, &engine, finalizes && own.is_some()).await {
                 Ok((server, runtimes, lanes)) => {
                     ilmenite_frontend::start_vector_retraining(&engine);
                     Ok((engine, server, runtimes, lanes))
@@ -224,11 +226,13 @@ impl Node {
     }
 }
 
-/// Runs `--init-file`, and then starts accepting clients.
+/// Runs `--init-file`, reviews a pending upgrade, and then starts accepting clients. The upgrade comes late, so that
+/// a failed start leaves the way back.
 async fn start_server(
     args: &ServerArgs,
     inputs: CheckedInputs,
     engine: &Arc<NodeServices>,
+    finalizes: bool,
 ) -> Result<(Server, StatementRuntimes, Lanes), String> {
     if let Some((path, text)) = &inputs.init_file {
         let ran = Session::run_unchecked(engine, text).await;
@@ -239,6 +243,9 @@ async fn start_server(
         defaults.warn_if_not_in_effect(engine);
     }
     let (runtimes, statements) = StatementRuntimes::start().map_err(|e| e.to_string())?;
+    if let Err(error) = engine.catalog.review_upgrade(finalizes).await {
+        tracing::warn!(%error, "cannot check or finalize the upgrade; see ADMIN SHOW UPGRADE");
+    }
     let config = ServerConfig {
         listen: inputs.listen,
         advertise_address: args.advertise_address.clone(),

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use ilmenite_base::redact::redact_text;
 
-use super::{ClusterTlsArgs, ServerArgs, StoreArgs};
+use super::{ClusterTlsArgs, ServerArgs, StoreArgs, Switch};
 
 impl ServerArgs {
     pub(crate) fn validate(&self) -> Result<(), String> {
@@ -61,6 +61,9 @@ impl ServerArgs {
             Some(("tikv", _)) if has_store_settings => Err(format!(
                 "--ship*, --standby, --sync, --cache-bytes and --reserve-bytes configure the store process \
                  and cannot be set on a node that connects to {url}"
+            )),
+            Some(("tikv", _)) if self.auto_finalize == Some(Switch::On) => Err(format!(
+                "--auto-finalize=on needs an embedded store; on {url}, run ADMIN FINALIZE UPGRADE"
             )),
             Some(("tikv", _)) => ilmenite_tikv::parse_url(url)
                 .map(drop)

@@ -42,6 +42,10 @@ pub(crate) fn admin(c: &mut Cursor) -> Parse<Statement> {
         Admin::ShowStandbys
     } else if c.word("SWITCHOVER") {
         Admin::Switchover
+    } else if c.words(&["SHOW", "UPGRADE"]) {
+        Admin::ShowUpgrade
+    } else if c.words(&["FINALIZE", "UPGRADE"]) {
+        Admin::FinalizeUpgrade
     } else if let Some(statement) = super::migration::migration(c)? {
         Admin::Migration(statement)
     } else if let Some(what) = unsupported(c) {

@@ -457,7 +457,9 @@ impl From<ilmenite_types::Error> for DdlError {
 
 impl From<ilmenite_catalog::Error> for DdlError {
     fn from(error: ilmenite_catalog::Error) -> Self {
-        if let ilmenite_catalog::Error::Unusable { passes: false, .. } = error {
+        if let ilmenite_catalog::Error::Unusable { passes: false, .. }
+        | ilmenite_catalog::Error::UpgradePending { .. } = error
+        {
             return DdlError::unsupported(error.to_string());
         }
         DdlError::Internal {

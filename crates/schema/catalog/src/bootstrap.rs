@@ -8,8 +8,8 @@ use ilmenite_store::{Check, CommitOptions, StoreRef, run_txn};
 use ilmenite_types::Collation;
 
 use crate::error::{Error, Result};
-use crate::format::{UPGRADES, newest};
 use crate::meta::{AffectedTable, Meta, SchemaDiff, owner_marks};
+use crate::upgrade::initial_version;
 use crate::{Name, SchemaInfo, SchemaState, keys};
 
 /// TiDB's job type number for CREATE DATABASE.
@@ -47,6 +47,7 @@ pub fn bootstrap_with<'a>(store: &'a StoreRef, settings: &'a InitialSettings) ->
             }
             return Ok(());
         }
+        let version = initial_version(store).await?;
         run_txn(store, CommitOptions::default(), |txn| {
             let (collation, variables) = (settings.collation, settings.variables.clone());
             async move {
@@ -57,7 +58,7 @@ pub fn bootstrap_with<'a>(store: &'a StoreRef, settings: &'a InitialSettings) ->
                 if found.iter().any(Option::is_some) {
                     return Err(Error::OtherOwner);
                 }
-                let format = Format::of_this_program(newest(UPGRADES));
+                let format = Format::of_this_program(version);
                 txn.put(keys::BOOTSTRAP, format.encode(), Check::Unchanged)?;
                 for (name, value) in variables {
                     txn.put([keys::VARIABLES, name.as_bytes()].concat(), value, Check::None)?;

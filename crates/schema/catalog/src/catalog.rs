@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use ilmenite_base::{ErrorClass, Notifier, RetryPolicy, rng};
-use ilmenite_store::{StoreRef, rows};
+use ilmenite_store::{StoreRef, cluster_version, rows};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
@@ -57,6 +57,8 @@ pub struct CatalogConfig {
     pub status_address: String,
     /// The server's version.
     pub version: String,
+    /// See `NodeInfo::newest_version`.
+    pub newest_version: u32,
     pub service_scope: String,
     /// An id for the node's local storage and its contents, or empty if the node has none. The id survives a
     /// process restart. It changes when the machine reboots, because a reboot may lose local files.
@@ -93,6 +95,7 @@ impl CatalogConfig {
             address: String::new(),
             status_address: String::new(),
             version: env!("CARGO_PKG_VERSION").into(),
+            newest_version: cluster_version::newest(),
             service_scope: String::new(),
             local_id: String::new(),
             process_lock: String::new(),
@@ -173,7 +176,7 @@ impl Catalog {
     /// become the DDL owner. Must be called within a Tokio runtime, on which it spawns the background tasks.
     ///
     /// A worker only joins and loads the schemas. It fails with `NotBootstrapped` or `NotUpgraded` unless a
-    /// SQL node of the same version has opened the store before.
+    /// SQL node has opened the store before.
     pub fn open(config: CatalogConfig) -> BoxFuture<'static, Result<Arc<Self>>> {
         Box::pin(async move {
             let store = config.store.clone();

@@ -60,6 +60,18 @@ pub enum Error {
          format {known}; upgrade the servers first"
     )]
     NotUpgraded { found: u32, known: u32 },
+    /// The text lists the members of the cluster that do not support the version.
+    #[error("cannot finalize the upgrade to cluster version {version}; first upgrade {members}")]
+    OlderMembers { version: u32, members: String },
+    #[error(
+        "{feature} at cluster version {found}: it needs version {needed}; upgrade every node, worker, \
+         store and standby, and then run ADMIN FINALIZE UPGRADE"
+    )]
+    UpgradePending {
+        feature: String,
+        needed: u32,
+        found: u32,
+    },
     #[error("cannot join the cluster: it already has the maximum of {0} nodes")]
     TooManyNodes(u16),
     #[error("invariant broken: {0}")]
@@ -78,7 +90,11 @@ impl Error {
             | Error::NotBootstrapped
             | Error::NotUpgraded { .. }
             | Error::TooManyNodes(_) => ErrorClass::Permanent,
-            Error::NotFound(_) | Error::Exhausted | Error::Unusable { .. } => ErrorClass::User,
+            Error::NotFound(_)
+            | Error::Exhausted
+            | Error::Unusable { .. }
+            | Error::OlderMembers { .. }
+            | Error::UpgradePending { .. } => ErrorClass::User,
             Error::Cancelled | Error::NotOwner => ErrorClass::Cancelled,
             Error::Bug(_) => ErrorClass::Bug,
         }
@@ -102,7 +118,9 @@ impl From<Error> for ilmenite_error::Error {
             Error::Store(error) => error.into(),
             Error::LeaseLost => ilmenite_error::Error::lease_lost(),
             Error::Exhausted => ilmenite_error::Error::autoinc_read_failed(),
-            Error::Unusable { .. } => ilmenite_error::Error::unsupported_ddl(error.to_string()),
+            Error::Unusable { .. } | Error::UpgradePending { .. } => {
+                ilmenite_error::Error::unsupported_ddl(error.to_string())
+            }
             other => ilmenite_error::Error::other(other.class(), other.to_string()),
         }
     }

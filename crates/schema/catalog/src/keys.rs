@@ -6,6 +6,8 @@ use ilmenite_store::KeyRange;
 
 /// The key of the metadata format number (see `format`). It is written together with the first databases.
 pub(crate) const BOOTSTRAP: &[u8] = b"i/bootstrap";
+/// The key of the cluster version to which a node is about to raise the cluster (see `upgrade`).
+pub(crate) const FINALIZING: &[u8] = b"i/finalizing";
 pub(crate) const OWNER: &[u8] = b"i/owner";
 /// The key of the settings version, which changes with every settings update.
 pub(crate) const SETTINGS: &[u8] = b"i/settings";

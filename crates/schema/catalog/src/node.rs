@@ -91,6 +91,9 @@ pub struct NodeInfo {
     pub address: String,
     pub status_address: String,
     pub version: String,
+    /// The newest cluster version that the node supports.
+    #[serde(default)]
+    pub newest_version: u32,
     pub service_scope: String,
     /// See `CatalogConfig::local_id`.
     #[serde(default)]
@@ -314,6 +317,7 @@ impl Catalog {
             address: addresses.mysql,
             status_address: addresses.status,
             version: self.config.version.clone(),
+            newest_version: self.config.newest_version,
             service_scope: self.service_scope(),
             local_id: self.config.local_id.clone(),
             slots: self.config.slots,
@@ -344,7 +348,7 @@ impl Catalog {
         let now = txn.start_ts();
         // Check the format again, because another node may have upgraded the store while this node had no
         // lease.
-        format::known_at(&self.store, now, format::newest(format::UPGRADES)).await?;
+        format::known_at(&self.store, now).await?;
         if self.store.exclusive() {
             for node in nodes_at(&self.store, now).await? {
                 if node.process != *PROCESS {
@@ -380,6 +384,7 @@ impl Catalog {
             }
             Err(e) => return Err(e.into()),
         }
+        self.admit_own_version().await?;
         // Load the schemas after writing the node's registry row. Any later schema change sees the row and
         // waits for this node, and earlier changes are loaded here.
         let version = self.refreshed().await?.version();

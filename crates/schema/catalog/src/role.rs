@@ -10,6 +10,7 @@
 //! - A worker has a lease like any node, and the store refuses its fenced commits after the lease expires.
 
 use ilmenite_store::StoreRef;
+use ilmenite_store::cluster_version::OLDEST;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Result};
@@ -36,7 +37,7 @@ impl NodeRole {
     }
 }
 
-/// Checks that a SQL node of this version has initialized the store. A worker neither initializes nor
+/// Checks that a SQL node has initialized the store, at a version that this program supports. A worker neither initializes nor
 /// upgrades a store, because an autoscaler may start it with a wrong address or a newer version.
 pub(crate) async fn check_store_for_worker(store: &StoreRef) -> Result<()> {
     let ts = store.timestamp().await?;
@@ -47,10 +48,12 @@ pub(crate) async fn check_store_for_worker(store: &StoreRef) -> Result<()> {
             false => Error::NotBootstrapped,
         });
     }
-    let known = format::newest(format::UPGRADES);
-    let found = format::known_at(store, ts, known).await?.0.version;
-    match found < known {
-        true => Err(Error::NotUpgraded { found, known }),
+    let found = format::known_at(store, ts).await?.0.version;
+    match found < OLDEST.number {
+        true => Err(Error::NotUpgraded {
+            found,
+            known: OLDEST.number,
+        }),
         false => Ok(()),
     }
 }

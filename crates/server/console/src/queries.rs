@@ -25,6 +25,7 @@ pub(crate) const NODES: &str = "SELECT *, TIMESTAMPDIFF(SECOND, START_TIME, NOW(
 pub(crate) const MIGRATIONS: &str = "ADMIN SHOW MIGRATIONS";
 
 pub(crate) const STANDBYS: &str = "ADMIN SHOW STANDBYS";
+pub(crate) const UPGRADE: &str = "ADMIN SHOW UPGRADE";
 
 pub(crate) const REPLICA: &str = "SHOW REPLICA STATUS";
 

@@ -8,6 +8,7 @@ mod table_checksum;
 #[cfg(test)]
 mod tests;
 mod undo;
+mod upgrade;
 
 use std::sync::Arc;
 
@@ -130,6 +131,8 @@ pub(crate) async fn run(
         }
         Admin::ShowStandbys => standbys::show(ctx).await?.send(sink).await,
         Admin::Switchover => standbys::switch_over(ctx).await?.send(sink).await,
+        Admin::ShowUpgrade => upgrade::show(ctx).await?.send(sink).await,
+        Admin::FinalizeUpgrade => upgrade::finalize(ctx).await?.send(sink).await,
         Admin::Unsupported(what) => Err(Error::not_supported_yet(what)),
     }
 }
@@ -176,7 +179,7 @@ async fn check_privileges(ctx: &SessionContext, statement: &Admin) -> Result<()>
                 check_job_control(ctx, *id).await?;
             }
         }
-        Admin::ShowStandbys => ctx.check(Privilege::Process, "", "")?,
+        Admin::ShowStandbys | Admin::ShowUpgrade => ctx.check(Privilege::Process, "", "")?,
         Admin::Switchover => ctx.check(Privilege::Shutdown, "", "")?,
         _ => ctx.check(Privilege::Super, "", "")?,
     }

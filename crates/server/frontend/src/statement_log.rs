@@ -30,6 +30,7 @@ pub(crate) fn is_audited(statement: &Statement) -> bool {
             admin,
             Admin::ShowDdl
                 | Admin::ShowStandbys
+                | Admin::ShowUpgrade
                 | Admin::ShowDdlJobs { .. }
                 | Admin::ShowDdlJobQueries { .. }
                 | Admin::ShowDdlJobQueriesLimit { .. }

@@ -24,13 +24,13 @@ use crate::key_gap::KeyGapCache;
 use crate::metrics::count_conflict;
 use crate::read_watch::ReadWatch;
 use crate::staged::{StagedCommit, View};
-use crate::{delta, directory_format, memtables, meta, read};
+use crate::{delta, memtables, read};
 use ilmenite_locks::CommitLocks;
 use ilmenite_store::{
     Check, CommitRequest, Durability, Error, LeaseEnd, Mutation, Precondition, Result, Timestamp,
 };
 use queue::{PushOutcome, QueueReservation};
-use write::{CommitAt, PlainWrite, VersionWrite, WRITE_OVERHEAD_BYTES, WriteRequest};
+use write::{CommitAt, VersionWrite, WRITE_OVERHEAD_BYTES, WriteRequest};
 
 /// Implements `Store::commit`. `watch` replaces the request's reads, which the caller has validated.
 pub(crate) async fn commit(
@@ -78,7 +78,7 @@ pub(crate) async fn commit(
     let view = core.keyspaces.view_of(start_ts);
     let mut versions = Vec::with_capacity(mutations.len());
     let mut gap = KeyGapCache::for_keys(mutations.len());
-    let (mut gc_pin, mut rows) = (None, Vec::new());
+    let mut gc_pin = None;
     for (m, existed) in mutations.into_iter().zip(existed) {
         let hides = check(core, start_ts, &m, existed, &view, &mut gap).inspect_err(count_conflict)?;
         let delta = match &m.value {
@@ -88,14 +88,6 @@ pub(crate) async fn commit(
             }
             _ => None,
         };
-        if delta.is_some() && core.log.is_some() && rows.is_empty() {
-            // The row reaches a standby of an older release, which then refuses to open its directory.
-            rows.push(PlainWrite {
-                keyspace: core.keyspaces.meta.clone(),
-                key: meta::FORMAT.to_vec(),
-                value: Some(directory_format::current_row()),
-            });
-        }
         let raw = delta.unwrap_or_else(|| format::encode_value(m.value.as_deref()));
         versions.push(VersionWrite::new(&core.keyspaces, m.key, raw, hides));
     }
@@ -104,7 +96,7 @@ pub(crate) async fn commit(
     let queued = core.transactions.queue_commit(start_ts);
     let request = WriteRequest {
         versions,
-        rows,
+        rows: Vec::new(),
         preconditions,
         watch,
         // Validating the reads may have taken longer than one lease period.

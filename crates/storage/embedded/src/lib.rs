@@ -125,8 +125,8 @@ mod watermark;
 mod write_failure;
 
 pub use self::log::{
-    BaseBackupReader, LogPosition, LogRecords, Replica, ReplicaCondition, ShippedLog, StoreLog,
-    SwitchoverRequest, log_directory,
+    BaseBackupReader, LogPosition, LogRecords, Replica, ReplicaCondition, ReportRequest, ShippedLog,
+    StoreLog, SwitchoverRequest, log_directory,
 };
 pub use change_feed::history::{StoredVersion, VersionScan};
 pub use change_feed::subscribers::{CommittedKeys, QueuedCommits};

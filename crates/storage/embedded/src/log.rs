@@ -50,7 +50,7 @@ use position::ChecksumCursor;
 pub use position::{LogPosition, ShippedLog};
 pub(crate) use record::{LogRecordBuilder, Record};
 pub use replica::{Replica, ReplicaCondition};
-pub use shipping::{LogRecords, StoreLog};
+pub use shipping::{LogRecords, ReportRequest, StoreLog};
 use spool::Spool;
 pub use switchover::SwitchoverRequest;
 
@@ -88,6 +88,7 @@ pub(crate) struct Log {
     /// No standby can take over before then.
     lease_end_ms: AtomicU64,
     switchover_requests: OnceLock<mpsc::Sender<SwitchoverRequest>>,
+    report_requests: OnceLock<mpsc::Sender<ReportRequest>>,
     /// Whether a switchover has ended the log.
     is_sealed: AtomicBool,
 }

@@ -206,7 +206,7 @@ fn upgrade(path: &Path, opened: &LockedDirectory) -> Result<()> {
 }
 
 fn write_format(path: &Path, db: &Database, meta: &Keyspace) -> Result<()> {
-    meta.insert(meta::FORMAT, directory_format::current_row())
+    meta.insert(meta::FORMAT, directory_format::initial_row())
         .and_then(|()| db.persist(PersistMode::SyncAll))
         .map_err(|e| map_error(path, e))
 }

@@ -12,6 +12,7 @@ use crate::commit;
 use crate::core::Core;
 use crate::damage::PartitionNamer;
 use crate::delete_range::delete_range;
+use crate::directory_format;
 use crate::gc::GcHoldRow;
 use crate::gc_holds;
 use crate::ingest::EmbeddedIngest;
@@ -28,6 +29,7 @@ use crate::scan::{EmbeddedScan, RenewedScan};
 use crate::staged::{EmbeddedStage, View};
 use ilmenite_fjall_internals::hidden_api;
 use ilmenite_fjall_internals::sst::seal_long_memtables;
+use ilmenite_store::cluster_version::{self, StandbyReports, StoreVersions};
 use ilmenite_store::{
     ChangeFeed, ChangeFeedRequest, CommitRequest, Error, GcHold, Ingest, KeyRange, KvBatch, LockRequest,
     LockedKeys, RangeLockRequest, Region, Result, Scan, ScanOptions, StagedWrites, Store, Timestamp,
@@ -334,6 +336,23 @@ impl Store for EmbeddedStore {
         log.ok_or_else(ilmenite_store::Switchover::unavailable)?
             .request_switchover()
             .await
+    }
+
+    async fn cluster_versions(&self, reports: StandbyReports) -> Result<Option<StoreVersions>> {
+        self.core.check_open()?;
+        if let (Some(log), StandbyReports::Latest) = (&self.core.log, reports) {
+            log.read_standby_reports().await?;
+        }
+        Ok(Some(StoreVersions {
+            current: directory_format::version(&self.core.path, &self.core.keyspaces.meta)?,
+            newest: cluster_version::newest(),
+            standbys: self.shipping().unwrap_or_default().standbys,
+        }))
+    }
+
+    async fn raise_cluster_version(&self, version: u32) -> Result<()> {
+        self.core.check_open()?;
+        directory_format::raise(&self.core, version).await
     }
 
     fn usage(&self) -> Option<ilmenite_store::StoreResourceUsage> {

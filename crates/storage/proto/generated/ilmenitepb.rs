@@ -18,6 +18,25 @@ pub struct SwitchoverResponse {
     #[prost(uint64, tag = "2")]
     pub epoch: u64,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VersionsRequest {
+    /// Whether the store must first read the reports of its standbys.
+    #[prost(bool, tag = "1")]
+    pub latest_reports: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VersionsResponse {
+    /// The store's `StoreVersions` as JSON.
+    #[prost(string, tag = "1")]
+    pub versions: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RaiseVersionRequest {
+    #[prost(uint32, tag = "1")]
+    pub version: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RaiseVersionResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChaosRequest {
     #[prost(oneof = "chaos_request::Action", tags = "1, 2, 3, 4, 5")]
@@ -591,6 +610,56 @@ pub mod store_admin_client {
                 .insert(GrpcMethod::new("ilmenitepb.StoreAdmin", "Switchover"));
             self.inner.unary(req, path, codec).await
         }
+        /// Fails with FAILED_PRECONDITION if the latest reports of the standbys are needed and cannot be read.
+        pub async fn versions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::VersionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::VersionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ilmenitepb.StoreAdmin/Versions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ilmenitepb.StoreAdmin", "Versions"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Fails with FAILED_PRECONDITION if the store does not support the version.
+        pub async fn raise_version(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RaiseVersionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RaiseVersionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ilmenitepb.StoreAdmin/RaiseVersion",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ilmenitepb.StoreAdmin", "RaiseVersion"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -617,6 +686,22 @@ pub mod store_admin_server {
             request: tonic::Request<super::SwitchoverRequest>,
         ) -> std::result::Result<
             tonic::Response<super::SwitchoverResponse>,
+            tonic::Status,
+        >;
+        /// Fails with FAILED_PRECONDITION if the latest reports of the standbys are needed and cannot be read.
+        async fn versions(
+            &self,
+            request: tonic::Request<super::VersionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::VersionsResponse>,
+            tonic::Status,
+        >;
+        /// Fails with FAILED_PRECONDITION if the store does not support the version.
+        async fn raise_version(
+            &self,
+            request: tonic::Request<super::RaiseVersionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RaiseVersionResponse>,
             tonic::Status,
         >;
     }
@@ -769,6 +854,96 @@ pub mod store_admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SwitchoverSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ilmenitepb.StoreAdmin/Versions" => {
+                    #[allow(non_camel_case_types)]
+                    struct VersionsSvc<T: StoreAdmin>(pub Arc<T>);
+                    impl<
+                        T: StoreAdmin,
+                    > tonic::server::UnaryService<super::VersionsRequest>
+                    for VersionsSvc<T> {
+                        type Response = super::VersionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::VersionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as StoreAdmin>::versions(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = VersionsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ilmenitepb.StoreAdmin/RaiseVersion" => {
+                    #[allow(non_camel_case_types)]
+                    struct RaiseVersionSvc<T: StoreAdmin>(pub Arc<T>);
+                    impl<
+                        T: StoreAdmin,
+                    > tonic::server::UnaryService<super::RaiseVersionRequest>
+                    for RaiseVersionSvc<T> {
+                        type Response = super::RaiseVersionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RaiseVersionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as StoreAdmin>::raise_version(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RaiseVersionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

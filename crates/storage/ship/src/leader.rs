@@ -118,6 +118,7 @@ impl Leader {
         let watch = StandbyWatch::new(log.clone(), ship.clone());
         let watching = switchover::serve(
             log.switchover_requests(),
+            log.report_requests(),
             watch,
             shipper.progress.clone(),
             prepared,

@@ -9,7 +9,7 @@ use ilmenite_base::clock;
 use ilmenite_base::metrics::{IntCounter, IntGauge, IntGaugeVec, counter, gauge, gauges};
 use ilmenite_embedded::StoreLog;
 use ilmenite_store::format::PROGRAM;
-use ilmenite_store::{StandbyState, StandbyStatus, Timestamp};
+use ilmenite_store::{StandbyState, StandbyStatus, Timestamp, cluster_version};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
@@ -101,6 +101,15 @@ impl StandbyMonitor {
 
     /// Returns the status, and updates the metrics to it.
     pub fn status(&self) -> StandbyStatus {
+        let status = self.unpublished_status();
+        OF_STANDBY.is_standby.set(1);
+        OF_STANDBY
+            .lag_ms
+            .set(status.lag_ms.map_or(-1, |lag_ms| lag_ms as i64));
+        status
+    }
+
+    fn unpublished_status(&self) -> StandbyStatus {
         let progress = self.progress.lock();
         // The first bound is useless while the leader is idle, and the second while it writes continuously.
         let by_timestamp = clock::wall_ms().saturating_sub(progress.until.millis());
@@ -108,12 +117,11 @@ impl StandbyMonitor {
             .caught_up_at
             .map_or(u64::MAX, |at| at.elapsed().as_millis() as u64);
         let lag_ms = (progress.until > Timestamp::ZERO).then(|| by_timestamp.min(by_polls));
-        OF_STANDBY.is_standby.set(1);
-        OF_STANDBY.lag_ms.set(lag_ms.map_or(-1, |lag_ms| lag_ms as i64));
         StandbyStatus {
             id: progress.id.clone(),
             name: self.name.clone(),
             version: PROGRAM.into(),
+            newest_version: cluster_version::newest(),
             state: progress.state,
             lag_ms,
             silent_ms: 0,
@@ -143,22 +151,26 @@ impl StandbyMonitor {
         OF_STANDBY.lag_ms.set(0);
     }
 
+    async fn report(&self, archive: &Archive, status: StandbyStatus, ship: &ShipOptions) -> Result<()> {
+        let announced_at = self.progress.lock().announced_at;
+        let report = Report {
+            status,
+            written_ms: clock::wall_ms(),
+            announced_at,
+            log_bin: ship.log_bin,
+            sync: ship.sync,
+            has_lease: ship.lease.is_some(),
+            public_key: ship.keys.as_ref().and_then(|keys| keys.public_key()),
+        };
+        archive.put_in(REPORTS, &report.status.id, &report).await
+    }
+
     /// Writes the reports of the directory `id`. Never returns.
     pub(crate) async fn keep_reporting(&self, id: &str, ship: &ShipOptions) {
         let archive = Archive::new(&ship.segment_storage());
         id.clone_into(&mut self.progress.lock().id);
         loop {
-            let announced_at = self.progress.lock().announced_at;
-            let report = Report {
-                status: self.status(),
-                written_ms: clock::wall_ms(),
-                announced_at,
-                log_bin: ship.log_bin,
-                sync: ship.sync,
-                has_lease: ship.lease.is_some(),
-                public_key: ship.keys.as_ref().and_then(|keys| keys.public_key()),
-            };
-            if let Err(error) = archive.put_in(REPORTS, id, &report).await {
+            if let Err(error) = self.report(&archive, self.status(), ship).await {
                 tracing::warn!(%error, "standby: cannot report to the leader");
             }
             // The timeout is the regular interval.
@@ -191,6 +203,20 @@ impl StandbyWatch {
 
     pub(crate) fn interval(&self) -> Duration {
         self.options.interval * INTERVALS_PER_REPORT
+    }
+
+    /// Writes the first report of a leader that is about to become a standby, so that its successor knows it from
+    /// the start.
+    pub(crate) async fn report_as_standby(&self) -> Result<()> {
+        let (monitor, id) = (
+            StandbyMonitor::new(&self.options.name),
+            self.log.show(|_| ()).writer,
+        );
+        let status = StandbyStatus {
+            id,
+            ..monitor.unpublished_status()
+        };
+        monitor.report(&self.archive, status, &self.options).await
     }
 
     /// Reads the reports, and publishes the standbys' states. Returns the reports with those states.

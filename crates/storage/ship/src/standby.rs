@@ -134,7 +134,11 @@ impl Standby {
                     attempts = AGAIN.begin();
                     pause
                 }
-                Err(error @ Error::Refused(_)) => return Err(error),
+                Err(
+                    error @ (Error::Refused(_) | Error::Store(ilmenite_store::Error::NewerFormat { .. })),
+                ) => {
+                    return Err(error);
+                }
                 Err(error) => {
                     tracing::warn!(%error, "standby: cannot follow the archived log; retrying");
                     self.monitor.record_error(&error);

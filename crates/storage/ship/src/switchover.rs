@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use ilmenite_embedded::SwitchoverRequest;
+use ilmenite_embedded::{ReportRequest, SwitchoverRequest};
 use ilmenite_store::{StandbyState, Store, Switchover};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
@@ -56,16 +56,28 @@ pub struct PreparedSwitchover {
 /// Monitors the standbys, and prepares the switchovers that are requested. Never returns.
 pub(crate) async fn serve(
     mut requests: mpsc::Receiver<SwitchoverRequest>,
+    mut report_requests: mpsc::Receiver<ReportRequest>,
     mut watch: StandbyWatch,
     progress: Arc<ShippingProgress>,
     prepared: mpsc::Sender<PreparedSwitchover>,
 ) {
+    let mut waiting_for_reports: Option<ReportRequest> = None;
     loop {
-        if let Err(error) = watch.refresh().await {
+        let read = watch.refresh().await;
+        if let Err(error) = &read {
             tracing::warn!(%error, "cannot read the reports of the standbys");
         }
-        let Ok(Some(mut request)) = timeout(watch.interval(), requests.recv()).await else {
-            continue;
+        if let Some(reply) = waiting_for_reports.take() {
+            // The caller may have timed out.
+            let _ = reply.send(read.map(drop).map_err(|error| error.to_string()));
+        }
+        let mut request = tokio::select! {
+            Some(request) = requests.recv() => request,
+            Some(reply) = report_requests.recv() => {
+                waiting_for_reports = Some(reply);
+                continue;
+            }
+            () = sleep(watch.interval()) => continue,
         };
         let successor = tokio::select! {
             successor = prepare(&mut watch, &progress) => successor,
@@ -91,7 +103,7 @@ pub(crate) async fn serve(
                 tracing::warn!("the new leader runs without a lease, so there will be no automatic failover");
             }
             fail::fail_point!("switchover::prepared");
-            drop(requests);
+            drop((requests, report_requests));
             // The receiver is gone only if the leader has been dropped.
             let _ = prepared.send(PreparedSwitchover { successor, outcome }).await;
             return std::future::pending().await;
@@ -117,7 +129,11 @@ async fn prepare(
         let lacks_log_bin = |report: &Report| watch.options.log_bin && !report.log_bin;
         let is_ready = |report: &&Report| report.announced_at >= Some(first) && !lacks_log_bin(report);
         if let Some(ready) = reports.iter().find(is_ready) {
-            return Ok(ready.clone());
+            let reported = timeout(STANDBY_TIMEOUT, watch.report_as_standby()).await;
+            let reported = reported.map_err(|_| "the log archive does not respond")?;
+            return reported
+                .map(|()| ready.clone())
+                .map_err(|error| error.to_string());
         }
         if reports.is_empty() {
             return Err("the store has no standby; start one with --standby".into());

@@ -13,6 +13,7 @@ use ilmenite_base::json_codec;
 use ilmenite_boxed_async::boxed_async;
 use serde::{Deserialize, Serialize};
 
+use crate::cluster_version::{StandbyReports, StoreVersions};
 use crate::{
     ChangeFeed, ChangeFeedRequest, Coprocessor, Error, FallibleIter, KvBatch, LockRequest, LockedKeys,
     PendingIngests, RangeLockRequest, RangeRead, Result, SpillSupport,
@@ -656,6 +657,18 @@ pub trait Store: Send + Sync + 'static {
     /// standby has caught up.
     async fn begin_switchover(&self) -> Result<crate::Switchover> {
         Err(crate::Switchover::unavailable())
+    }
+
+    /// Returns the cluster versions of the store and its standbys, or `None` if the engine has no formats that
+    /// depend on them.
+    async fn cluster_versions(&self, _reports: StandbyReports) -> Result<Option<StoreVersions>> {
+        Ok(None)
+    }
+
+    /// Durably raises the store's cluster version, unless it is already at least `version`. The caller must have
+    /// checked that the standbys support that version.
+    async fn raise_cluster_version(&self, _version: u32) -> Result<()> {
+        Ok(())
     }
 
     /// Returns `false` if the engine runs in this process, and its disk has failed or does not respond. This

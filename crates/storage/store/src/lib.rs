@@ -20,6 +20,7 @@ mod api;
 mod batch;
 pub mod byte_diff;
 mod change_feed;
+pub mod cluster_version;
 mod coprocessor;
 mod digest;
 mod error;

@@ -23,6 +23,9 @@ pub struct StandbyStatus {
     pub name: String,
     /// The release that the standby runs.
     pub version: String,
+    /// The newest cluster version that this release supports.
+    #[serde(default)]
+    pub newest_version: u32,
     pub state: StandbyState,
     /// The age of the oldest archived commit that the standby lacks, at most. `None` until it has a base backup.
     pub lag_ms: Option<u64>,

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use ilmenite_boxed_async::boxed_async;
+use ilmenite_store::cluster_version::{StandbyReports, StoreVersions};
 use ilmenite_store::{
     ChangeFeed, ChangeFeedRequest, CommitRequest, Coprocessor, CoprocessorRequest, CoprocessorStream,
     FallibleIter, GcHold, Ingest, KeyRange, LockKind, LockRequest, LockedKeys, RangeLockRequest, Region,
@@ -300,6 +301,14 @@ impl Store for TikvStore {
 
     async fn begin_switchover(&self) -> Result<ilmenite_store::Switchover> {
         self.cluster().pd.begin_switchover().await
+    }
+
+    async fn cluster_versions(&self, reports: StandbyReports) -> Result<Option<StoreVersions>> {
+        self.cluster().pd.cluster_versions(reports).await
+    }
+
+    async fn raise_cluster_version(&self, version: u32) -> Result<()> {
+        self.cluster().pd.raise_cluster_version(version).await
     }
 
     async fn close(&self) -> Result<()> {

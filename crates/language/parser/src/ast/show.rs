@@ -172,6 +172,8 @@ pub enum Admin {
     Migration(MigrationStatement),
     ShowStandbys,
     Switchover,
+    ShowUpgrade,
+    FinalizeUpgrade,
     /// An unsupported command, such as ADMIN RECOVER INDEX, with its name for the error message.
     Unsupported(&'static str),
 }

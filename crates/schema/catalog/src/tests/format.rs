@@ -5,7 +5,7 @@ use ilmenite_store::{Check, run_txn};
 
 use super::*;
 use crate::bootstrap::bootstrap;
-use crate::format::{UPGRADES, Upgrade, newest, upgrade};
+use crate::format::{UPGRADES, Upgrade, upgrade};
 
 /// The key of a sample row that the test upgrade steps modify.
 const ROW: &[u8] = b"i/of_tests";
@@ -47,7 +47,7 @@ const STEPS: &[Upgrade] = &[|store| append(store, "2"), |store| append(store, "3
 async fn a_new_store_has_the_newest_format() {
     let t = TestStore::new();
     bootstrap(&t.store).await.unwrap();
-    let format = Format::of_this_program(newest(UPGRADES));
+    let format = Format::of_this_program(ilmenite_store::cluster_version::newest());
     assert_eq!(
         get(&t.store, keys::BOOTSTRAP).await.as_bytes(),
         &format.encode()[..]

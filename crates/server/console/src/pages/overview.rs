@@ -8,7 +8,7 @@ use super::replication;
 use crate::page::{Page, RefreshRate, Section};
 use crate::queries::{self, ACTIVE_JOBS};
 use crate::request::PageRequest;
-use crate::result_set::ResultSet;
+use crate::result_set::{ResultSet, Row};
 use crate::sessions::SessionUser;
 use crate::sql_client::{BatchResults, QueryBatch};
 use crate::widgets;
@@ -32,6 +32,7 @@ impl Page for Overview {
             queries::MIGRATIONS.into(),
             queries::REPLICA.into(),
             queries::STANDBYS.into(),
+            queries::UPGRADE.into(),
         ])
     }
 
@@ -40,13 +41,14 @@ impl Page for Overview {
     }
 
     fn body(&self, results: &BatchResults, _: &SessionUser) -> Markup {
-        let [nodes, connections, jobs, migrations, replica, standbys] = &results.results[..] else {
+        let [nodes, connections, jobs, migrations, replica, standbys, upgrade] = &results.results[..] else {
             return html! {};
         };
         html! {
             h1 { "Overview" }
             (replication::alerts(migrations, replica))
             (super::standbys::alerts(standbys))
+            @for status in upgrade.iter().flat_map(ResultSet::rows) { (upgrade_notice(status)) }
             dl.tiles {
                 @if let Ok(nodes) = nodes { (load_tiles(nodes)) }
                 @if let Ok(connections) = connections { (connection_tile(connections, results.has_process_privilege)) }
@@ -62,6 +64,22 @@ impl Page for Overview {
 
     fn refresh_rate(&self, _: &BatchResults) -> RefreshRate {
         RefreshRate::Fast
+    }
+}
+
+/// Renders a notice if the row of ADMIN SHOW UPGRADE reports a pending upgrade.
+fn upgrade_notice(status: Row<'_>) -> Markup {
+    html! {
+        @if status.text("STATE") == "pending" {
+            p.notice {
+                "The upgrade to cluster version " (status.text("TARGET_VERSION")) " is pending. "
+                @match status.text("WAITING_FOR") {
+                    "" => "Run ",
+                    members => { "Upgrade " (members) ", and then run " }
+                }
+                code { "ADMIN FINALIZE UPGRADE" } ", after which there is no downgrade."
+            }
+        }
     }
 }
 

@@ -81,6 +81,7 @@ pub(crate) fn open(keyspaces: &Keyspaces, options: Option<LogOptions>) -> Result
         opened: Instant::now(),
         lease_end_ms: AtomicU64::new(u64::MAX),
         switchover_requests: Default::default(),
+        report_requests: Default::default(),
         is_sealed: false.into(),
     };
     for ingest in interrupted {

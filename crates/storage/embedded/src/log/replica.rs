@@ -16,7 +16,7 @@ use crate::change_feed::records;
 use crate::core::Core;
 use crate::delete_range::delete_range;
 use crate::disk_space::WritePurpose;
-use crate::keyspaces::{DataSize, VersionedKeyspace, prefix_of};
+use crate::keyspaces::{DataSize, META_NAME, VersionedKeyspace, prefix_of};
 use crate::options::EmbeddedOptions;
 use crate::{directory_format, meta, open, replacement, staged, twophase};
 use ilmenite_fjall_internals::map_io;
@@ -96,7 +96,6 @@ impl Target {
                 keyspace.insert(batch, key.into(), value.into());
             }
             (Target::Versioned(keyspace), None) => keyspace.remove(batch, key.into()),
-            (Target::Plain(_), Some(value)) if directory_format::is_downgrade(key, value) => {}
             (Target::Plain(keyspace), Some(value)) => batch.insert(keyspace, key, value),
             (Target::Plain(keyspace), None) => batch.remove(keyspace, key),
         }
@@ -360,10 +359,18 @@ impl Replica {
         let targets = targets.collect::<Result<BTreeMap<_, _>>>()?;
         let mut batch = keyspaces.db.batch();
         while let Some((name, key, value)) = writes.write() {
-            targets[name].write(&mut batch, key, value, ts);
+            if !self.is_downgrade(name, key, value)? {
+                targets[name].write(&mut batch, key, value, ts);
+            }
         }
         batch.commit().map_err(|e| keyspaces.map_error(e))?;
         self.core.oracle.pass(ts)
+    }
+
+    /// Applies `directory_format::is_downgrade` to a write of the format row.
+    fn is_downgrade(&self, keyspace: &[u8], key: &[u8], value: Option<&[u8]>) -> Result<bool> {
+        let row = value.filter(|_| key == meta::FORMAT && keyspace == META_NAME.as_bytes());
+        row.map_or(Ok(false), |row| directory_format::is_downgrade(&self.core, row))
     }
 
     fn ingest(&self, streams: Streams<'_>) -> Result<()> {
@@ -390,7 +397,9 @@ impl Replica {
             }
             let mut batch = keyspaces.db.batch();
             for (key, value) in entries {
-                target.write(&mut batch, key, Some(value), Timestamp::ZERO);
+                if !self.is_downgrade(name, key, Some(value))? {
+                    target.write(&mut batch, key, Some(value), Timestamp::ZERO);
+                }
             }
             batch.commit().map_err(map_err)?;
         }

@@ -5,13 +5,14 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use fjall::PersistMode;
+use tokio::sync::{mpsc, oneshot};
 
 use super::record::Record;
 use super::{BaseBackupReader, Log, LogPosition, RECORDS_BYTES};
 use crate::core::Core;
 use crate::store::EmbeddedStore;
 use ilmenite_fjall_internals::map_io;
-use ilmenite_store::{LogShippingStatus, Result, Timestamp};
+use ilmenite_store::{Error, LogShippingStatus, Result, Timestamp};
 
 /// A run of consecutive log records.
 pub struct LogRecords {
@@ -53,9 +54,40 @@ impl Log {
             ..state.shown.clone()
         }
     }
+
+    /// Waits until the log shipper has updated the standbys in `shipping`.
+    pub(crate) async fn read_standby_reports(&self) -> Result<()> {
+        let reading = async {
+            let (request, reply) = oneshot::channel();
+            self.report_requests.get()?.send(request).await.ok()?;
+            reply.await.ok()
+        };
+        let reason = match tokio::time::timeout(REPORT_TIMEOUT, reading).await {
+            Ok(Some(Ok(()))) => return Ok(()),
+            Ok(Some(Err(error))) => error,
+            Ok(None) => "the store is stopping or switching over".into(),
+            Err(_) => "the log archive does not respond".into(),
+        };
+        Err(Error::Invalid(format!(
+            "cannot read the reports of the standbys: {reason}"
+        )))
+    }
 }
 
+/// The channel for the reply to a request to read the reports of the standbys.
+pub type ReportRequest = oneshot::Sender<std::result::Result<(), String>>;
+
+/// The time limit for such a request. It is below that of a node's calls to `ilmenite store`.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+
 impl StoreLog {
+    /// Returns the requests to read the reports of the standbys. Only the first caller receives any.
+    pub fn report_requests(&self) -> mpsc::Receiver<ReportRequest> {
+        let (requests, receiver) = mpsc::channel(1);
+        self.log.report_requests.get_or_init(|| requests);
+        receiver
+    }
+
     /// Resumes shipping from `at`, the end of the previously shipped log. It must be called before any write.
     /// If the local log cannot continue from that position, a new timeline begins.
     pub fn resume_at(&self, at: LogPosition) {

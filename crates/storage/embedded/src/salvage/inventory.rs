@@ -54,7 +54,7 @@ impl Inventory {
             Ok(())
         })?;
         if let Some(row) = rows.get(meta::FORMAT) {
-            directory_format::is_outdated_row(store, row)?;
+            directory_format::version_in(store, row)?;
         }
         let mut unreadable: Vec<_> = unreadable.into_iter().map(|range| range.file).collect();
         if rows.contains_key(meta::REPLICA) && !rows.contains_key(meta::LOG_POSITION) {

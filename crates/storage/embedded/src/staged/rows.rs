@@ -14,7 +14,7 @@ use crate::commit;
 use crate::commit::write::{PlainWrite, WriteRequest};
 use crate::core::Core;
 use crate::keyspaces::{Keyspaces, MAX_PREFIX_BYTES};
-use crate::{directory_format, meta};
+use crate::meta;
 use ilmenite_store::{Error, Result, Timestamp};
 
 /// Encodes the metadata row of a piece (a set of staged writes): the transaction's start timestamp `txn`,
@@ -76,20 +76,16 @@ pub(super) async fn add(
     write(core, ts, txn, partitions).await
 }
 
-/// Durably writes the metadata row of the piece (set of staged writes) at `ts`. It also writes the format
-/// row, so that a replica that runs a program without staged writes refuses to open its directory.
+/// Durably writes the metadata row of the piece (set of staged writes) at `ts`.
 pub(super) async fn write(core: &Core, ts: Timestamp, txn: Timestamp, partitions: &[Bytes]) -> Result<()> {
-    let row = piece_row(txn, partitions);
-    let format = directory_format::current_row();
-    let rows = [(meta::FORMAT.to_vec(), format), (piece_key(ts), row)];
-    let rows = rows.map(|(key, value)| PlainWrite {
+    let row = PlainWrite {
         keyspace: core.keyspaces.meta.clone(),
-        key,
-        value: Some(value),
-    });
+        key: piece_key(ts),
+        value: Some(piece_row(txn, partitions)),
+    };
     // Sync the metadata row before any staged version is written. SSTs become durable independently of the
     // journal, and after a crash, versions without this row would look committed.
-    let request = WriteRequest::of_rows(rows.into(), true, Box::new(|_| ()));
+    let request = WriteRequest::of_rows(vec![row], true, Box::new(|_| ()));
     commit::submit(core, request).await?;
     Ok(())
 }

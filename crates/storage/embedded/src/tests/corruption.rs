@@ -128,7 +128,7 @@ async fn older_directory_is_upgraded_although_its_next_compaction_would_fail() {
     corrupt_store(&dir, test_options()).await;
     write_until_stalled(&open_with(&dir, test_options()), "pA").await;
     // The last round is a crash between the two steps of the upgrade.
-    for format in ["1", "2 0.1.0", "3 0.1.0"] {
+    for format in ["1", "2 0.1.0", "3 0.1.0", "4 0.2.0"] {
         let s = open_with(&dir, test_options());
         s.core.keyspaces.meta.insert(meta::FORMAT, format).unwrap();
         drop(s);
@@ -140,7 +140,7 @@ async fn older_directory_is_upgraded_although_its_next_compaction_would_fail() {
         try_write(&s, &["pB0"]).await.unwrap();
         assert!(get_now(&s, "pB5").await.unwrap().is_some());
         let row = s.core.keyspaces.meta.get(meta::FORMAT).unwrap().unwrap();
-        assert!(row.starts_with(b"4 "), "{row:?}");
+        assert!(row.starts_with(b"6 "), "{row:?}");
         drop(s);
         assert!(!keyspace_list::has_worker_merges(&path).unwrap());
     }

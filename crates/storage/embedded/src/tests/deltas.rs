@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::twophase::ReadOptions;
-use crate::{LogOptions, Replica, directory_format};
+use crate::{LogOptions, Replica};
 use ilmenite_fjall_internals::merges;
 use ilmenite_storage_testing::conformance::changes::{CheckedFeed, change};
 use ilmenite_storage_testing::conformance::mutation;
@@ -102,8 +102,6 @@ async fn base_backup_keeps_a_base_that_is_swept_meanwhile_and_the_log_announces_
     assert_eq!(s.run_gc().unwrap(), 4);
 
     let records = &shipped.bytes[(base.position.offset - shipped.from.offset) as usize..];
-    let format = directory_format::current_row();
-    assert!(records.windows(format.len()).any(|bytes| bytes == format));
     let mut replica = Replica::open(&copy.path().join("db"), &test_options()).unwrap();
     replica
         .apply(&base.read(usize::MAX).unwrap(), Timestamp::MAX)

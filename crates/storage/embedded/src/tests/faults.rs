@@ -465,7 +465,7 @@ async fn newer_format_is_rejected_and_the_error_names_the_required_release() {
         let meta = &store.core.keyspaces.meta;
         meta.insert(crate::meta::FORMAT, format.as_bytes()).unwrap();
     };
-    of_newer("5 9.8.7");
+    of_newer("77 9.8.7");
     store.close().await.unwrap();
     drop(store);
     for _ in 0..2 {
@@ -474,7 +474,7 @@ async fn newer_format_is_rejected_and_the_error_names_the_required_release() {
         };
         assert_eq!(error.class(), ErrorClass::Permanent);
         let text = error.to_string();
-        assert!(text.starts_with("the data directory has format 5"), "{text}");
+        assert!(text.starts_with("the data directory has format 77"), "{text}");
         assert!(text.ends_with("use ilmenite 9.8.7 or newer"), "{text}");
     }
 }

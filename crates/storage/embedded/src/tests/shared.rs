@@ -243,7 +243,7 @@ async fn replica_places_partitions_independently_of_its_primary() {
             .keyspace("meta", merges::keyspace_options)
             .unwrap()
             .get(meta::FORMAT);
-        assert!(format.unwrap().unwrap().starts_with(b"4 "));
+        assert!(format.unwrap().unwrap().starts_with(b"6 "));
         drop(db);
 
         let restored = open_with(&copy, options);

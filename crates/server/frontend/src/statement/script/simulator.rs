@@ -165,6 +165,7 @@ impl ScriptSimulator {
                 | Admin::CancelJobs(_)
                 | Admin::Migration(_)
                 | Admin::Switchover
+                | Admin::FinalizeUpgrade
                 | Admin::Unsupported(_),
             )
             | Statement::Backup(_)
