@@ -54,7 +54,14 @@ SLICES = [
     Slice("power-failures", modules("disk_faults::power_")),
     Slice("failed-syncs", modules("disk_faults::any_failed_sync")),
     Slice("disk-faults", modules("disk_faults")),
-    Slice("switchover", modules("switchover")),
+    Slice("switchover", modules("switchover", "rolling_upgrade")),
+    Slice(
+        "rolling-upgrade",
+        commands=(
+            'export ILMENITE_PREVIOUS && ILMENITE_PREVIOUS=${ILMENITE_PREVIOUS:-$(scripts/previous-binary)} && '
+            "scripts/timed-tests --locked -p ilmenite --test system -- --test-threads=1 rolling_upgrade::",
+        ),
+    ),
     Slice("recovery", modules("backup", "import", "point_in_time", "shipping", "upgrade")),
     Slice("replication", modules("replication", "oracle::.*(chain|replicate)")),
     Slice(

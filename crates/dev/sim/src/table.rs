@@ -210,6 +210,8 @@ pub(crate) fn definition(name: &str, divided: bool) -> CreateTable {
             comment: String::new(),
             auto_inc_id: 0,
             auto_id_cache: 0,
+            auto_random: Default::default(),
+            shard_row_id_bits: 0,
             max_col_id: 0,
             max_idx_id: 0,
             rows_since: 0,

@@ -26,7 +26,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
 
-use super::{Server, binary, files_below, reserve_port, run};
+use super::{Program, Server, files_below, reserve_port, run};
 
 /// The duration of a fault that the test clears itself. The fault injection API requires a duration.
 pub(crate) const FAULT_MS: u64 = 360_000;
@@ -47,6 +47,8 @@ pub(crate) struct StoreProcess {
     dir: TempDir,
     port: u16,
     args: Vec<String>,
+    /// The program of the next start.
+    pub program: Program,
     child: Option<Child>,
 }
 
@@ -63,6 +65,7 @@ impl StoreProcess {
             // Pick a fixed port, because clients must find the store at the same address after a restart.
             port: reserve_port(),
             args: args.iter().map(ToString::to_string).collect(),
+            program: Program::Current,
             child: None,
         }
     }
@@ -105,7 +108,7 @@ impl StoreProcess {
             .open(self.log_path())
             .expect("a log file");
         let before = self.completed_starts();
-        let mut command = binary();
+        let mut command = self.program.command();
         command.arg("store").arg("--path").arg(self.data_dir());
         command.args(["--listen", &self.address()]).args(&self.args);
         let child = command

@@ -13,6 +13,7 @@ pub(crate) mod http;
 pub(crate) mod job;
 pub(crate) mod load;
 pub(crate) mod minio;
+mod program;
 pub(crate) mod raw_client;
 pub(crate) mod replication;
 pub(crate) mod s3;
@@ -22,6 +23,7 @@ pub(crate) mod sysbench;
 pub(crate) mod tidb;
 pub(crate) mod upgrade;
 mod worker;
+pub(crate) mod writers;
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
@@ -38,6 +40,7 @@ use mysql_async::{Conn, Error, Opts, OptsBuilder};
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 
+pub(crate) use program::Program;
 pub(crate) use sql::*;
 
 /// The timeout for server startup. It is generous enough for a debug build that recovers from a crash on a
@@ -124,6 +127,8 @@ pub(crate) struct Server {
     store: Option<String>,
     /// Whether the process is `ilmenite worker`, which has only a status address.
     is_worker: bool,
+    /// The program of the next start.
+    pub program: Program,
     args: Vec<String>,
     /// Additional environment variables.
     env: BTreeMap<&'static str, String>,
@@ -198,6 +203,7 @@ impl Server {
             dir,
             store,
             is_worker: false,
+            program: Program::Current,
             args,
             env: BTreeMap::new(),
             working_dir: None,
@@ -320,7 +326,7 @@ impl Server {
 
     /// Returns the command that `restart` runs.
     pub(crate) fn command(&self) -> Command {
-        let mut command = binary();
+        let mut command = self.program.command();
         command.env("ILMENITE_TEST_HOLDS", self.dir());
         if self.is_worker {
             command

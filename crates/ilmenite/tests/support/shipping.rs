@@ -50,3 +50,11 @@ pub(crate) async fn wait_for_standby(leader: &Server, state: &str) {
     })
     .await;
 }
+
+pub(crate) async fn wait_until_ready(server: &Server) {
+    wait_until(120, "the server is ready", || is_ready(server.status_address())).await;
+}
+
+pub(crate) fn archive_uri(directory: &tempfile::TempDir) -> String {
+    format!("file://{}", directory.path().display())
+}

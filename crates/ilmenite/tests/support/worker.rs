@@ -5,9 +5,14 @@ use super::Server;
 impl Server {
     /// Starts a worker on the store at `url`, with no flags except `--store` and `args`.
     pub(crate) async fn worker(url: String, args: &[&str]) -> Server {
+        let mut worker = Server::stopped_worker(url, args);
+        worker.restart().await;
+        worker
+    }
+
+    pub(crate) fn stopped_worker(url: String, args: &[&str]) -> Server {
         let mut worker = Server::stopped(Some(url), args);
         worker.is_worker = true;
-        worker.restart().await;
         worker
     }
 

@@ -17,6 +17,7 @@ mod oracle;
 mod outages;
 mod point_in_time;
 mod replication;
+mod rolling_upgrade;
 mod shipping;
 #[path = "../support/mod.rs"]
 mod support;

@@ -4,13 +4,12 @@ mod crashes;
 mod draining;
 mod remote_store;
 mod under_load;
-mod writers;
 
 use ilmenite_testkit::data_directory;
 use mysql_async::prelude::Queryable;
 
 use crate::support::http::{self, ConsoleClient};
-use crate::support::shipping::{is_ready, spawn_member, wait_for_standby};
+use crate::support::shipping::{archive_uri, is_ready, spawn_member, wait_for_standby, wait_until_ready};
 use crate::support::{
     Server, binary, code, connect_as, output, refused, rows, run, value, wait_until, within,
 };
@@ -22,14 +21,6 @@ async fn start_pair(args: &[&str], failpoints: [&[String]; 2]) -> [Server; 2] {
     let standby = spawn_member(&[args, &["--standby"]].concat(), failpoints[1]);
     wait_for_standby(&leader, "following").await;
     [leader, standby]
-}
-
-async fn wait_until_ready(server: &Server) {
-    wait_until(120, "the server is ready", || is_ready(server.status_address())).await;
-}
-
-fn archive_uri(directory: &tempfile::TempDir) -> String {
-    format!("file://{}", directory.path().display())
 }
 
 #[tokio::test(flavor = "multi_thread")]

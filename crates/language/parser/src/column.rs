@@ -28,6 +28,7 @@ pub(crate) fn column_body(c: &mut Cursor, name: String) -> Parse<ColumnDef> {
         default: None,
         on_update: None,
         auto_increment: false,
+        auto_random: None,
         primary: false,
         clustered: None,
         unique: false,
@@ -49,6 +50,17 @@ pub(crate) fn column_body(c: &mut Cursor, name: String) -> Parse<ColumnDef> {
     Ok(column)
 }
 
+/// Parses the optional shard bits and range bits after AUTO_RANDOM. The defaults are TiDB's.
+fn auto_random_bits(c: &mut Cursor) -> Parse<(u8, u8)> {
+    let bits = |c: &mut Cursor| c.unsigned().map(|bits| u8::try_from(bits).unwrap_or(u8::MAX));
+    if !c.symbol(Symbol::LParen) {
+        return Ok((5, 64));
+    }
+    let both = (bits(c)?, if c.comma() { bits(c)? } else { 64 });
+    c.expect(Symbol::RParen)?;
+    Ok(both)
+}
+
 fn attribute(c: &mut Cursor, column: &mut ColumnDef) -> Parse<bool> {
     c.source_compression();
     if c.words(&["NOT", "NULL"]) {
@@ -61,6 +73,8 @@ fn attribute(c: &mut Cursor, column: &mut ColumnDef) -> Parse<bool> {
         column.on_update = Some(c.nested(crate::grammar::operand)?);
     } else if c.word("AUTO_INCREMENT") {
         column.auto_increment = true;
+    } else if c.word("AUTO_RANDOM") {
+        (column.auto_increment, column.auto_random) = (true, Some(auto_random_bits(c)?));
     } else if c.words(&["SERIAL", "DEFAULT", "VALUE"]) {
         column.nullable = Some(false);
         column.auto_increment = true;

@@ -88,7 +88,9 @@ fn starts_option(c: &Cursor, at: usize) -> bool {
         "COLLATE",
         "COMMENT",
         "AUTO_INCREMENT",
+        "AUTO_RANDOM_BASE",
         "AUTO_ID_CACHE",
+        "SHARD_ROW_ID_BITS",
         "ENGINE",
         "ENCRYPTION",
         "DATA",
@@ -116,12 +118,19 @@ fn table_option(c: &mut Cursor, options: &mut TableOptions) -> Parse<bool> {
     } else if c.word("COMMENT") {
         c.symbol(Symbol::Eq);
         options.comment = Some(c.string()?);
-    } else if c.word("AUTO_INCREMENT") {
+    } else if c.word("AUTO_INCREMENT") || c.word("AUTO_RANDOM_BASE") {
         c.symbol(Symbol::Eq);
         options.auto_increment = Some(c.unsigned()?);
     } else if c.word("AUTO_ID_CACHE") {
         c.symbol(Symbol::Eq);
         options.auto_id_cache = Some(c.unsigned()?);
+    } else if c.word("SHARD_ROW_ID_BITS") {
+        c.symbol(Symbol::Eq);
+        options.shard_row_id_bits = Some(if c.word("DEFAULT") { 0 } else { c.unsigned()? });
+    } else if c.word("TTL") {
+        c.symbol(Symbol::Eq);
+        c.expr()?;
+        c.ignore("TTL");
     } else if c.word("ENGINE") {
         c.symbol(Symbol::Eq);
         options.engine = Some(c.name_or_string()?);

@@ -7,8 +7,8 @@ pub(crate) mod properties;
 pub(crate) mod undo;
 
 use ilmenite_catalog::{
-    CheckInfo, ColumnId, ColumnInfo, DatabaseProgram, IndexId, LockMode, Name, PartitionDefinition,
-    PartitionInfo, ReadOnly, ReferentialAction, SessionId, TableInfo,
+    AutoRandom, CheckInfo, ColumnId, ColumnInfo, DatabaseProgram, IndexId, LockMode, Name,
+    PartitionDefinition, PartitionInfo, ReadOnly, ReferentialAction, SessionId, TableInfo,
 };
 use serde::{Deserialize, Serialize};
 
@@ -428,6 +428,10 @@ pub enum AlterAction {
     /// greater.
     AutoIncrement(i64),
     AutoIdCache(i64),
+    /// `SHARD_ROW_ID_BITS = n`.
+    ShardRowIds(u8),
+    /// The AUTO_RANDOM attribute that another action gives to the AUTO_INCREMENT column, or takes from it.
+    AutoRandom(AutoRandom),
     /// Table options that are stored and displayed but have no effect. See `TableInfo::set_option`.
     Options(Vec<(String, Option<String>)>),
     RenameTable(TableName),

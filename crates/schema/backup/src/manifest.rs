@@ -29,8 +29,10 @@ const MANIFEST: &str = "backup.manifest";
 const FOLLOWING: &str = "manifests";
 /// The newest manifest format. Since version 2, a run may consist of several objects. Version 3 adds stored
 /// programs, FULLTEXT indexes, and geometry and vector columns.
-/// Version 4 adds the tables of [`has_newer_keys`].
-const FORMAT: u32 = 4;
+/// Version 4 adds the tables of [`has_newer_keys`], and version 5 AUTO_RANDOM.
+const FORMAT: u32 = 5;
+/// The format of a backup that has objects of version 4, but none of version 5.
+const NEWER_KEYS_FORMAT: u32 = 4;
 /// The format of a backup that has objects of version 3, but none of version 4.
 const PROGRAMS_FORMAT: u32 = 3;
 /// The format of a backup that has none of the objects of version 3, so that older releases can restore it.
@@ -131,8 +133,11 @@ impl Manifest {
     /// Returns the oldest format that can hold the backup. An older release would ignore the fields that it
     /// does not know, so it must refuse a backup that needs them.
     fn format(&self) -> u32 {
-        if self.tables().any(|table| has_newer_keys(&table.info)) {
+        if self.tables().any(|table| table.info.auto_random.is_set()) {
             return FORMAT;
+        }
+        if self.tables().any(|table| has_newer_keys(&table.info)) {
+            return NEWER_KEYS_FORMAT;
         }
         let is_plain = |table: &TableInfo| {
             table.triggers.is_empty()
@@ -379,8 +384,8 @@ mod tests {
 
     #[test]
     fn newer_manifest_format_is_reported_with_its_version() {
-        let text = format!("{BEGIN}5 0000000000000000\n{{}}");
+        let text = format!("{BEGIN}6 0000000000000000\n{{}}");
         let error = decode(text.as_bytes()).unwrap_err();
-        assert!(matches!(error, Error::Newer { found: 5, known: 4 }), "{error}");
+        assert!(matches!(error, Error::Newer { found: 6, known: 5 }), "{error}");
     }
 }

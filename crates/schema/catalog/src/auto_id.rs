@@ -1,5 +1,6 @@
 //! Allocates AUTO_INCREMENT values, hidden row ids (`_tidb_rowid`) and sequence ordinals. Each table has
-//! separate counters for AUTO_INCREMENT values and row ids.
+//! separate counters for AUTO_INCREMENT values and row ids. For an AUTO_RANDOM column, this module deals only with
+//! [counter values](crate::IdLayout).
 //!
 //! A single node reserves a batch of ids in the store and hands them out from memory. The rest of a batch is
 //! lost when the node stops, so a batch is only a small fraction of the range that remains in the column's
@@ -125,8 +126,11 @@ impl Drop for PendingAllocation<'_> {
     }
 }
 
-/// Returns the largest value that may be generated for the table's AUTO_INCREMENT column.
+/// Returns the largest value of the table's AUTO_INCREMENT counter.
 fn greatest_of(table: &TableInfo) -> u64 {
+    if let Some(layout) = table.auto_random_layout() {
+        return layout.max_counter();
+    }
     let is_auto = |flags: FieldFlags| flags.has(FieldFlags::AUTO_INCREMENT);
     let column = table.columns.iter().find(|c| is_auto(c.field_type.flags));
     match column.map(|c| &c.field_type) {
@@ -198,7 +202,8 @@ impl AutoIds<'_> {
             (None, table) => table.and_then(|table| u64::try_from(table.auto_id_cache).ok()),
         };
         let batch = cached.filter(|size| *size > 0);
-        let may_keep = self.ids.private || self.catalog.config.alone;
+        let is_random = table.is_some_and(|table| table.auto_random.is_set());
+        let may_keep = self.ids.private || self.catalog.config.alone || is_random;
         AllocationLimits {
             in_store: match self.ids.counter {
                 Counter::AutoIncrement => batch == Some(1) || (batch.is_none() && !may_keep),
@@ -207,6 +212,7 @@ impl AutoIds<'_> {
             },
             limit: match (self.ids.counter, table) {
                 (Counter::AutoIncrement, Some(table)) => greatest_of(table),
+                (Counter::RowId, Some(table)) => table.max_row_id_counter(),
                 (Counter::Sequence(_), _) => sequence.map_or(0, SequenceInfo::count),
                 (Counter::RowNumber, _) => u64::MAX - 1,
                 _ => i64::MAX as u64,
@@ -473,7 +479,7 @@ impl AutoIdTable {
         let mut ids = self.ids.lock();
         for (counter, next, end) in [
             (Counter::AutoIncrement, first, greatest_of(table)),
-            (Counter::RowId, 1, i64::MAX as u64),
+            (Counter::RowId, 1, table.max_row_id_counter()),
         ] {
             let counted = AutoId {
                 table_id: table.id,
@@ -529,9 +535,11 @@ impl Catalog {
 
     /// Allocates `n` consecutive row ids for a table without a clustered primary key, and returns the first.
     /// Fails with the same errors as `alloc_auto_ids`.
-    pub async fn alloc_row_ids(&self, table: TableId, n: u64) -> Result<i64> {
-        let first = self.auto_id(table, Counter::RowId).alloc(n, 1, 1).await?;
-        Ok(first as i64)
+    pub async fn alloc_row_ids(&self, table: &TableInfo, n: u64) -> Result<i64> {
+        let first = self.auto_id(table.id, Counter::RowId).alloc(n, 1, 1).await?;
+        Ok(table
+            .row_id_layout()
+            .map_or(first, |layout| layout.in_random_shard(first)) as i64)
     }
 
     /// Returns the AUTO_INCREMENT value that the table's next row would get on this node, without allocating

@@ -8,8 +8,8 @@ use ilmenite_store::{Check, CommitOptions, StoreRef, run_txn};
 use ilmenite_types::Collation;
 
 use crate::error::{Error, Result};
+use crate::format::initial_version;
 use crate::meta::{AffectedTable, Meta, SchemaDiff, owner_marks};
-use crate::upgrade::initial_version;
 use crate::{Name, SchemaInfo, SchemaState, keys};
 
 /// TiDB's job type number for CREATE DATABASE.

@@ -10,14 +10,13 @@ mod locks;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use ilmenite_store::cluster_version::{self, OLDEST};
+use ilmenite_store::cluster_version::{self, OLDEST, StandbyReports};
 use ilmenite_store::format::Format;
 use ilmenite_store::rows::ConditionalWrite;
 use ilmenite_store::{CommitOptions, Precondition, StoreRef, Timestamp};
 
 use crate::error::{Error, Result};
 use crate::keys;
-use crate::upgrade::initial_version;
 
 /// An upgrade step from one format to the next. A node may crash partway, and several nodes may run the step
 /// concurrently. A step must therefore use transactions and leave already upgraded rows unchanged.
@@ -92,4 +91,15 @@ pub(crate) async fn upgrade(store: &StoreRef, upgrades: &[Upgrade], running: &[S
         // either way.
         let _ = change.commit(store, CommitOptions::default()).await?;
     }
+}
+
+/// Returns the cluster version of a store that has no older version to go back to, after raising the store to it.
+pub(crate) async fn initial_version(store: &StoreRef) -> Result<u32> {
+    let (versions, own) = (
+        store.cluster_versions(StandbyReports::Cached).await?,
+        cluster_version::newest(),
+    );
+    let version = versions.map_or(own, |versions| versions.newest.min(own));
+    store.raise_cluster_version(version).await?;
+    Ok(version)
 }

@@ -10,6 +10,7 @@ mod generated;
 mod generated_key;
 mod global_index;
 mod handle_key;
+mod id_sharding;
 mod lineage;
 mod partition;
 mod program;
@@ -41,6 +42,7 @@ pub use generated::{GeneratedColumnInfo, GoSetMember, PendingColumnRules};
 pub use generated_key::GENERATED_KEY_COLUMN;
 pub use global_index::GlobalIndexInfo;
 pub use handle_key::HandleKeyOptions;
+pub use id_sharding::{AutoRandom, IdLayout, MAX_SHARD_BITS};
 pub use lineage::{FirstIds, TableLineage};
 pub use partition::{PartitionDefinition, PartitionInfo, PartitionKind};
 pub use program::{DatabaseProgram, ProgramContext, ProgramId, ProgramKind};
@@ -460,8 +462,8 @@ pub struct TableInfo {
     /// with version 1. The value remains set after the clustered key is dropped: see `has_common_row_ids`.
     #[serde(default)]
     pub common_handle_version: u16,
-    /// Whether some row ids are values of a dropped clustered primary key. The row ids must then not become
-    /// the values of a new AUTO_INCREMENT primary key without being renumbered.
+    /// Whether some row ids are values of a dropped clustered primary key, or were sharded. The row ids must then
+    /// not become the values of a new AUTO_INCREMENT primary key without being renumbered.
     #[serde(
         rename = "ilmenite_keyed_row_ids",
         default,
@@ -477,6 +479,14 @@ pub struct TableInfo {
     /// The AUTO_ID_CACHE option: the number of ids that a node reserves in one batch, or 0 if unspecified.
     #[serde(default)]
     pub auto_id_cache: i64,
+    #[serde(flatten)]
+    pub auto_random: AutoRandom,
+    #[serde(
+        rename = "ShardRowIDBits",
+        default,
+        skip_serializing_if = "id_sharding::is_zero"
+    )]
+    pub shard_row_id_bits: u8,
     pub max_col_id: ColumnId,
     pub max_idx_id: IndexId,
     /// The timestamp at which the table was created or its rows were last rewritten. Older snapshots do not

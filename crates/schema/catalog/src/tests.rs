@@ -19,6 +19,7 @@ mod owner_service;
 mod pins;
 mod sequences;
 mod tidb_compatibility;
+mod upgrade;
 mod version_wait;
 mod views;
 mod workers;
@@ -156,6 +157,8 @@ fn table(id: TableId, name: &str) -> TableInfo {
         comment: String::new(),
         auto_inc_id: 0,
         auto_id_cache: 0,
+        auto_random: Default::default(),
+        shard_row_id_bits: 0,
         max_col_id: 3,
         max_idx_id: 3,
         rows_since: 0,

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use ilmenite_store::cluster_version::{self, ClusterVersion, StandbyReports, VERSIONS};
 use ilmenite_store::format::Format;
 use ilmenite_store::rows::{ConditionalWrite, ConditionalWriteOutcome};
-use ilmenite_store::{CommitOptions, Error as StoreError, Precondition, StandbyState, StoreRef};
+use ilmenite_store::{CommitOptions, Error as StoreError, Precondition, StandbyState};
 
 use crate::error::{Error, Result};
 use crate::{Catalog, NodeRole, format, keys};
@@ -75,17 +75,6 @@ impl UpgradeStatus {
         let features = Vec::from_iter(versions.map(|version| version.enables));
         (!features.is_empty()).then(|| features.join("; "))
     }
-}
-
-/// Returns the cluster version of a store that has no older version to go back to, after raising the store to it.
-pub(crate) async fn initial_version(store: &StoreRef) -> Result<u32> {
-    let (versions, own) = (
-        store.cluster_versions(StandbyReports::Cached).await?,
-        cluster_version::newest(),
-    );
-    let version = versions.map_or(own, |versions| versions.newest.min(own));
-    store.raise_cluster_version(version).await?;
-    Ok(version)
 }
 
 /// Returns a write that deletes the announcement, and that commits only if it is still `announcement`.
@@ -165,7 +154,11 @@ impl Catalog {
                 return Ok(status);
             }
             check_members(&status)?;
-            match self.raise_version(status.target).await {
+            let attempt = async {
+                self.raise_version(status.target, self.announce_version(status.target).await?)
+                    .await
+            };
+            match attempt.await {
                 Err(Error::Store(StoreError::WriteConflict { .. })) => {}
                 attempt => attempt?,
             }
@@ -174,22 +167,22 @@ impl Catalog {
         Err(StoreError::Unavailable(reason.into()).into())
     }
 
-    /// Makes one attempt to raise the cluster version. It may change nothing if other nodes interfere.
-    async fn raise_version(&self, version: u32) -> Result<()> {
-        let announcement = Format {
-            version,
-            program: ilmenite_base::rng::hex_id(),
-        };
-        let mut announcing = ConditionalWrite::default();
-        announcing.put(keys::FINALIZING.into(), announcement.encode());
-        let _unconditional = announcing.commit(&self.store, self.commit_options()?).await?;
-        let mut raising = withdrawal(announcement.encode());
-
-        // The refusal leaves the announcement behind, where it has no effect.
+    /// Announces the version, checks the members, and returns the announcement. A refusal leaves it behind, where it
+    /// has no effect.
+    pub(crate) async fn announce_version(&self, version: u32) -> Result<Bytes> {
+        // The id distinguishes concurrent announcements.
+        let program = ilmenite_base::rng::hex_id();
+        let (announcement, mut write) = (Format { version, program }.encode(), ConditionalWrite::default());
+        write.put(keys::FINALIZING.into(), announcement.clone());
+        let _unconditional = write.commit(&self.store, self.commit_options()?).await?;
         check_members(&self.upgrade_status(StandbyReports::Latest).await?)?;
-        self.failpoint("catalog::finalize::checked")?;
+        Ok(announcement)
+    }
+
+    /// Raises the store's version, and then the catalog's unless another node has changed the announcement.
+    pub(crate) async fn raise_version(&self, version: u32, announcement: Bytes) -> Result<()> {
         self.store.raise_cluster_version(version).await?;
-        self.failpoint("catalog::finalize::store_raised")?;
+        let mut raising = withdrawal(announcement);
         let (found, raw) = self.stored_format().await?;
         raising.require(Precondition {
             key: keys::BOOTSTRAP.into(),
@@ -210,7 +203,7 @@ impl Catalog {
     /// Ensures that the cluster stays at a version that this node supports for as long as its lease lasts. The node
     /// must have written its registry row. Fails with the store's `NewerFormat` error.
     pub(crate) async fn admit_own_version(&self) -> Result<()> {
-        if self.store.exclusive() {
+        if self.config.alone {
             return Ok(());
         }
         if let Some(announcement) = self.store.newest(keys::FINALIZING).await?

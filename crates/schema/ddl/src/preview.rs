@@ -123,6 +123,7 @@ impl Simulation {
     }
 
     async fn try_apply(&mut self, request: &JobRequest) -> Result<DdlPreview> {
+        request.statement.check_version(&self.worker.catalog).await?;
         let run = dry_run(&mut self.txn, &self.schema, request).await?;
         let after = self.schema.advanced_by(Meta::new(&mut self.txn).read()).await?;
         if let Some(validation) = &mut self.validation {

@@ -1,13 +1,15 @@
 //! Finds a table's first and last row, its largest AUTO_INCREMENT value, and the rows that lack such a value.
 //!
 //! No full scan is needed, because the largest value is at one end of any index that starts with the
-//! AUTO_INCREMENT column.
+//! AUTO_INCREMENT column, or at the end of a shard.
 
 use bytes::Bytes;
-use ilmenite_catalog::{ColumnInfo, SchemaState, TableId, TableInfo};
+use futures::future::try_join_all;
+use ilmenite_catalog::{ColumnInfo, IdLayout, SchemaState, TableId, TableInfo};
 use ilmenite_codec::key::{
     decode_record_handle, index_prefix, index_range, record_key, record_prefix, record_range,
 };
+use ilmenite_codec::memcomparable::{INT_FLAG, UINT_FLAG, i64_bytes};
 use ilmenite_codec::{ColumnCodec, Handle, HandleRef, RowDecoder, prefix_next};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Timestamp};
 use ilmenite_types::{Datum, FieldFlags};
@@ -17,6 +19,8 @@ use crate::error::Result;
 
 /// The number of rows that `has_unnumbered_row` reads if no key starts with the column.
 const MAX_SEARCHED_ROWS: usize = 10_000;
+/// The number of shards whose last rows are read concurrently.
+const CONCURRENT_SEEKS: usize = 64;
 
 /// Returns whether a row has NULL in the numeric `column` at `ts`, or 0 if `counts_zeros` is set. Returns
 /// `None` if the answer requires a long scan.
@@ -100,13 +104,25 @@ async fn search_rows(
     Ok(Some(false))
 }
 
-/// Returns the largest value of the table's AUTO_INCREMENT column at `ts`. Returns 0 if there is no such
-/// column or no positive value.
+/// Returns the largest value of the table's AUTO_INCREMENT column at `ts`, or the largest counter value of its
+/// AUTO_RANDOM column. Returns 0 if there is no such column or no positive value.
 pub async fn max_auto_id(store: &StoreRef, table: &TableInfo, ts: Timestamp) -> Result<u64> {
     let is_auto = |c: &&ColumnInfo| c.field_type.flags.has(FieldFlags::AUTO_INCREMENT);
     let Some(column) = table.public_columns().find(is_auto) else {
         return Ok(0);
     };
+    if let Some(layout) = table.auto_random_layout() {
+        let leading = match (table.pk_is_handle, column.field_type.is_unsigned()) {
+            (true, _) => LeadingId::Handle,
+            (false, false) => LeadingId::Signed,
+            (false, true) => LeadingId::Unsigned,
+        };
+        let mut counter = 0;
+        for id in table.physical_ids() {
+            counter = counter.max(max_counter_value(store, (id, leading), layout, ts).await?);
+        }
+        return Ok(counter);
+    }
     let starts_with_column = |first: Option<usize>| first == Some(column.offset);
     let clustered = match table.primary_index().filter(|_| table.is_common_handle) {
         Some(primary) => starts_with_column(primary.columns.first().map(|part| part.offset)),
@@ -136,6 +152,75 @@ pub async fn max_auto_id(store: &StoreRef, table: &TableInfo, ts: Timestamp) -> 
         }
     }
     Ok(max_id)
+}
+
+/// Returns the value that the row id counter must reach because of the rows of the table or partition `id` at `ts`.
+pub async fn max_row_id(store: &StoreRef, table: &TableInfo, id: TableId, ts: Timestamp) -> Result<u64> {
+    if table.has_clustered_key() {
+        return Ok(0);
+    }
+    if let Some(layout) = table.row_id_layout() {
+        return max_counter_value(store, (id, LeadingId::Handle), layout, ts).await;
+    }
+    let last = row_handles(store, id, ts)
+        .await?
+        .and_then(|(_, last)| last.row_id());
+    Ok(last.map_or(0, |last| u64::try_from(last).unwrap_or(0)))
+}
+
+/// The encoding of a sharded id at the start of a row's handle.
+#[derive(Clone, Copy)]
+enum LeadingId {
+    /// The id is the handle, whether it is signed or not.
+    Handle,
+    /// The id is the first column of a common handle.
+    Signed,
+    Unsigned,
+}
+
+impl LeadingId {
+    /// Returns the common prefix of the keys of all rows with this id. Its last 8 bytes increase with the id.
+    fn key(self, table: TableId, id: u64) -> Vec<u8> {
+        let (flag, bytes) = match self {
+            LeadingId::Handle => return record_key(table, HandleRef::Int(id as i64)),
+            LeadingId::Signed => (INT_FLAG, i64_bytes(id as i64)),
+            LeadingId::Unsigned => (UINT_FLAG, id.to_be_bytes()),
+        };
+        [&record_prefix(table)[..], &[flag], &bytes].concat()
+    }
+}
+
+/// Returns the largest counter value among the sharded ids of a table or partition, from the last row of each shard.
+async fn max_counter_value(
+    store: &StoreRef,
+    (table, leading): (TableId, LeadingId),
+    layout: IdLayout,
+    ts: Timestamp,
+) -> Result<u64> {
+    let key = |shard, counter| leading.key(table, layout.id(shard, counter));
+    let last_in = |first_shard, last_shard| {
+        let end = prefix_next(&key(last_shard, layout.max_counter()));
+        last_pair(store, KeyRange::new(key(first_shard, 0), end), ts)
+    };
+    let (mut greatest, id_end) = (0, key(0, 0).len());
+    // Each half has contiguous keys, although the upper half of an unsigned handle sorts first.
+    let half = layout.shards() / 2;
+    let mut pending = vec![(0, half - 1), (half, 2 * half - 1)];
+    while !pending.is_empty() {
+        let ranges = pending.split_off(pending.len().saturating_sub(CONCURRENT_SEEKS));
+        let found = try_join_all(ranges.iter().map(|(first, last)| last_in(*first, *last))).await?;
+        for ((first, last), found) in ranges.into_iter().zip(found) {
+            let Some((key, _)) = found else { continue };
+            let id = key.get(..id_end).and_then(<[u8]>::last_chunk);
+            greatest = greatest.max(id.map_or(0, |id| u64::from_be_bytes(*id) & layout.max_counter()));
+            // Bisect the range, so that empty shards cost nothing.
+            if first < last {
+                let middle = first.midpoint(last);
+                pending.extend([(first, middle), (middle + 1, last)]);
+            }
+        }
+    }
+    Ok(greatest)
 }
 
 /// Returns the handles of the first and last row of a table or partition at `ts`, or `None` if it is empty.

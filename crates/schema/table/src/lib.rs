@@ -109,7 +109,7 @@ pub use generated_columns::{
 pub use handle_maker::HandleMaker;
 pub use ilmenite_coprocessor::Checksum as TableChecksum;
 pub use index_entries::{BatchEntries, IndexEntries};
-pub use key_bounds::{has_unnumbered_row, max_auto_id, row_handles};
+pub use key_bounds::{has_unnumbered_row, max_auto_id, max_row_id, row_handles};
 pub use limiter::ByteRateLimiter;
 pub use locked_keys::{has_lockable_backfill, rewrites_rows, write_locked_keys};
 pub use partition::{

@@ -44,6 +44,8 @@ pub struct RepartitionCopier {
 /// id.
 struct RowIdRenumbering {
     max_row_id: i64,
+    /// The bits of a row id that hold its counter value.
+    counter_mask: i64,
     /// The source partition ids in ascending order, each with the offset that is added to its row ids.
     offsets: Vec<(TableId, i64)>,
 }
@@ -56,7 +58,13 @@ impl RowIdRenumbering {
         let offsets = source_ids.iter().zip(0..);
         let mut offsets: Vec<_> = offsets.map(|(id, at)| (*id, max_row_id * at)).collect();
         offsets.sort_unstable();
-        Some(RowIdRenumbering { max_row_id, offsets })
+        Some(RowIdRenumbering {
+            max_row_id,
+            counter_mask: table
+                .row_id_layout()
+                .map_or(-1, |layout| layout.max_counter() as i64),
+            offsets,
+        })
     }
 
     /// Returns the new handle of a row from the partition `from`. Row ids above `max_row_id` are unchanged,
@@ -64,7 +72,9 @@ impl RowIdRenumbering {
     fn renumber<'h>(&self, from: TableId, handle: HandleRef<'h>) -> HandleRef<'h> {
         let position = self.offsets.binary_search_by_key(&from, |(id, _)| *id);
         match (handle, position) {
-            (HandleRef::Int(id), Ok(at)) if id <= self.max_row_id => HandleRef::Int(id + self.offsets[at].1),
+            (HandleRef::Int(id), Ok(at)) if id & self.counter_mask <= self.max_row_id => {
+                HandleRef::Int(id + self.offsets[at].1)
+            }
             _ => handle,
         }
     }

@@ -288,6 +288,8 @@ async fn restore(
     let mut manifest = chosen.map_err(|error| failed(ctx, Transfer::Restore, error))?;
     rename(ctx, backup, &mut manifest)?;
     check_restorable(ctx, &manifest)?;
+    let tables = manifest.tables().map(|table| &table.info).collect();
+    ilmenite_alter::check_version_for_tables(&ctx.engine.catalog, tables).await?;
     check_absent(&ctx.engine.catalog.view(), &manifest)?;
     programs::omit_existing(ctx, &mut manifest)?;
     free_constraint_names(ctx, &mut manifest);

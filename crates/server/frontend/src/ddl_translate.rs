@@ -12,6 +12,7 @@ mod dependents;
 mod foreign_key;
 mod fulltext;
 mod generated_key;
+mod id_sharding;
 mod impact;
 mod index;
 mod instant;

@@ -138,6 +138,8 @@ fn virtual_info(table: &dyn VirtualTable) -> TableInfo {
         comment: String::new(),
         auto_inc_id: 0,
         auto_id_cache: 0,
+        auto_random: Default::default(),
+        shard_row_id_bits: 0,
         max_idx_id: 0,
         rows_since: 0,
         obstacle: None,

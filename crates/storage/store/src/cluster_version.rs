@@ -26,8 +26,13 @@ pub const OLDEST: ClusterVersion = ClusterVersion {
     enables: "rolling upgrades",
 };
 
+pub const SHARDED_IDS: ClusterVersion = ClusterVersion {
+    number: 7,
+    enables: "AUTO_RANDOM and SHARD_ROW_ID_BITS",
+};
+
 /// All versions at which this program runs, in order and without gaps.
-pub const VERSIONS: &[ClusterVersion] = &[OLDEST];
+pub const VERSIONS: &[ClusterVersion] = &[OLDEST, SHARDED_IDS];
 
 /// Returns the number of the newest version that this program supports.
 pub fn newest() -> u32 {

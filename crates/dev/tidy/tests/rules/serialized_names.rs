@@ -26,9 +26,10 @@ Data directories, backups, logs and clients of released versions use these names
 UPDATE_GOLDEN=1 never removes or changes a line. Edit golden.txt by hand only if no serialised byte changes
 (a Rust type or helper function was renamed, or moved to another crate), or if the line was never released.";
 
-const ADDITION_HELP: &str = "\
-Old rows lack a new field, so in a stored type it needs #[serde(default)] or an Option type. Then run:
-UPDATE_GOLDEN=1 cargo test -p ilmenite-tidy serialized_names";
+const REQUIRED_HELP: &str = "\
+Old rows and the messages of older nodes lack these fields. Give them #[serde(default)] or an Option type.";
+
+const ADDITION_HELP: &str = "Run: UPDATE_GOLDEN=1 cargo test -p ilmenite-tidy serialized_names";
 
 /// Parses the sources of all crates outside `crates/dev`, except for their test modules.
 fn product_sources() -> Vec<Source> {
@@ -84,6 +85,22 @@ fn parse_golden(text: &str) -> Shapes {
         .collect()
 }
 
+/// Returns whether `path` is a field that a pinned struct or variant has gained, and that old rows cannot lack.
+fn is_required_new_field(path: &str, pinned: &Shapes, current: &Shapes) -> bool {
+    let Some((owner, _)) = path.rsplit_once(".\"") else {
+        return false;
+    };
+    let has_default = |path: &str| {
+        current[path]
+            .options
+            .iter()
+            .any(|option| option.starts_with("default"))
+    };
+    pinned.contains_key(owner)
+        && !pinned.contains_key(path)
+        && !(has_default(path) || has_default(owner) || current[path].encoding.starts_with("Option<"))
+}
+
 /// Compares the current serialised forms of the types with those pinned in `golden.txt`. Succeeds if they are
 /// equal, or if `update` is set and there are only additions.
 fn compare(pinned: &Shapes, current: &Shapes, update: bool) -> Result<(), String> {
@@ -103,6 +120,11 @@ fn compare(pinned: &Shapes, current: &Shapes, update: bool) -> Result<(), String
     }
     let mut added = current.clone();
     added.retain(|path, shape| pinned.get(path) != Some(shape));
+    let mut required = added.clone();
+    required.retain(|path, _| is_required_new_field(path, pinned, current));
+    if !required.is_empty() {
+        return Err(format!("{}{REQUIRED_HELP}", format_golden(&required)));
+    }
     if added.is_empty() || update {
         return Ok(());
     }
@@ -191,6 +213,14 @@ fn additions_fail_until_the_golden_file_is_updated() {
         let message = compare_edit(from, to, false).expect_err(to);
         assert!(message.starts_with("golden.txt lacks"), "{message}");
         assert_eq!(compare_edit(from, to, true), Ok(()));
+    }
+}
+
+#[test]
+fn new_field_without_a_default_fails_even_when_updating() {
+    for from in ["id: JobId", "name: String"] {
+        let message = compare_edit(from, &format!("{from}, bits: u8"), true).expect_err(from);
+        assert!(message.ends_with(REQUIRED_HELP), "{message}");
     }
 }
 

@@ -3,9 +3,9 @@
 use ilmenite_testkit::data_directory;
 use mysql_async::prelude::Queryable;
 
-use super::writers::{Writers, wait_for_commits};
 use super::{archive_uri, start_pair};
 use crate::support::shipping::{is_ready, wait_for_standby};
+use crate::support::writers::{Writers, wait_for_commits};
 use crate::support::{Server, wait_until, within};
 
 const STEPS_OF_LEADER: [&str; 5] = [

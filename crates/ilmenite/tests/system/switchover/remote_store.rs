@@ -7,9 +7,9 @@ use futures::future::OptionFuture;
 use ilmenite_testkit::{data_directory, rounds};
 
 use super::archive_uri;
-use super::writers::{Writers, wait_for_commits};
 use crate::support::cluster::StoreProcess;
 use crate::support::shipping::{is_ready, wait_for_standby};
+use crate::support::writers::{Writers, wait_for_commits};
 use crate::support::{Server, reserve_port, rows, run, value, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]

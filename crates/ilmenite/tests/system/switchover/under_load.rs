@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use ilmenite_testkit::{assert_time_limit, data_directory, rounds};
 
-use super::writers::{Writers, wait_for_commits};
 use super::{start_pair, wait_until_ready};
 use crate::support::minio::Minio;
 use crate::support::shipping::wait_for_standby;
+use crate::support::writers::{Writers, wait_for_commits};
 use crate::support::{Server, admin_check, job, number, required_program, reserve_port, run, value};
 
 const ROWS: u64 = 20_000;

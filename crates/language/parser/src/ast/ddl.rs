@@ -236,6 +236,7 @@ pub struct TableOptions {
     pub auto_increment: Option<u64>,
     /// The AUTO_ID_CACHE option: the number of IDs that a node reserves at a time.
     pub auto_id_cache: Option<u64>,
+    pub shard_row_id_bits: Option<u64>,
     pub engine: Option<String>,
     /// The options that have no effect but appear in SHOW CREATE TABLE, as (uppercase name, value) pairs. A
     /// value of `None` means DEFAULT.
@@ -251,6 +252,8 @@ pub struct ColumnDef {
     /// The clause `ON UPDATE CURRENT_TIMESTAMP[(fsp)]`.
     pub on_update: Option<sql::Expr>,
     pub auto_increment: bool,
+    /// The shard bits and range bits of AUTO_RANDOM, which also sets `auto_increment`.
+    pub auto_random: Option<(u8, u8)>,
     pub primary: bool,
     /// `true` for CLUSTERED and `false` for NONCLUSTERED after PRIMARY KEY.
     pub clustered: Option<bool>,

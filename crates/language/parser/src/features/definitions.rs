@@ -82,7 +82,7 @@ pub(super) const FEATURES: &[Feature] = &[
         "SECONDARY_ENGINE_ATTRIBUTE",
         "SECONDARY_ENGINE_ATTRIBUTE = '{}'",
     ),
-    ignored(TableOption, "SHARD_ROW_ID_BITS", "SHARD_ROW_ID_BITS = 4"),
+    done(TableOption, "SHARD_ROW_ID_BITS", "SHARD_ROW_ID_BITS = 4"),
     ignored(TableOption, "STATS_AUTO_RECALC", "STATS_AUTO_RECALC = 1"),
     ignored(TableOption, "STATS_PERSISTENT", "STATS_PERSISTENT = 0"),
     ignored(TableOption, "STATS_SAMPLE_PAGES", "STATS_SAMPLE_PAGES = 9"),
@@ -90,7 +90,15 @@ pub(super) const FEATURES: &[Feature] = &[
     ignored(TableOption, "TABLE_CHECKSUM", "TABLE_CHECKSUM = 1"),
     ignored(TableOption, "TABLESPACE", "TABLESPACE s"),
     ignored(TableOption, "TRANSACTIONAL", "TRANSACTIONAL = 1"),
+    ignored(TableOption, "TTL", "TTL = a + INTERVAL 3 MONTH"),
+    ignored(TableOption, "TTL_ENABLE", "TTL_ENABLE = 'ON'"),
+    ignored(TableOption, "TTL_JOB_INTERVAL", "TTL_JOB_INTERVAL = '1h'"),
     // Column options.
+    done(
+        ColumnOption,
+        "AUTO_RANDOM",
+        "CREATE TABLE x (a BIGINT PRIMARY KEY AUTO_RANDOM(5))",
+    ),
     done(ColumnOption, "COMMENT", "COMMENT 'seven'"),
     done(
         ColumnOption,

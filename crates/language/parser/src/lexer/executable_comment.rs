@@ -9,6 +9,9 @@ const VERSION_NUMBER: u32 = 80036;
 const FEATURES: &[&[u8]] = &[
     b"clustered_index",
     b"auto_id_cache",
+    b"auto_rand",
+    b"auto_rand_base",
+    b"ttl",
     b"partial_index",
     b"global_index",
 ];

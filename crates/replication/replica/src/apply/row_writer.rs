@@ -58,7 +58,7 @@ impl RowWriter {
             let count = rows.len() as u64;
             first_id = Some(match &table.private_row_id {
                 Some(last) => last.fetch_add(count, Ordering::Relaxed) as i64 + 1,
-                None => self.tables.catalog.alloc_row_ids(table.info().id, count).await?,
+                None => self.tables.catalog.alloc_row_ids(table.info(), count).await?,
             });
         }
         let mut handles = Vec::with_capacity(rows.len());
@@ -142,7 +142,7 @@ impl RowWriter {
         };
         if auto_id > 0 {
             let greatest = self.auto_ids.entry(id).or_default();
-            *greatest = auto_id.max(*greatest);
+            *greatest = table.info().counter_value_of(auto_id).max(*greatest);
         }
         if let Some(search) = self.searches.get_mut(&id)
             && let Some(partition) = table.partition_of(row.datums)?

@@ -48,8 +48,13 @@ pub(super) fn check_default(column: &ColumnInfo) -> Result<()> {
 }
 
 /// Checks that the table has at most one AUTO_INCREMENT column, and that this column is the first column of
-/// some key.
+/// some key, or of the clustered key if it is AUTO_RANDOM.
 pub(super) fn check_auto_increment(table: &TableInfo) -> Result<()> {
+    if table.auto_random.is_set() && table.auto_random_column().is_none() {
+        return Err(DdlError::unsupported(
+            "AUTO_RANDOM column: it must be a BIGINT, and the first column of a clustered primary key",
+        ));
+    }
     let mut auto = table
         .columns
         .iter()

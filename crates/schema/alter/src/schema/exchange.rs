@@ -37,6 +37,7 @@ pub fn check_exchange(table: &TableInfo, partition: &Name, other: &TableInfo) ->
         checks.map(|check| check.condition.clone()).collect()
     };
     let same = conditions(table) == conditions(other)
+        && table.auto_random == other.auto_random
         && (!table.has_row_expressions() || table.literal_collation() == other.literal_collation())
         && table
             .public_columns()

@@ -108,6 +108,8 @@ fn publish_one(table: &mut TableInfo, subjob: &SubJob) -> Result<()> {
             }
         }
         AlterAction::AutoIdCache(size) => table.auto_id_cache = *size,
+        AlterAction::ShardRowIds(bits) => table.shard_row_id_bits = *bits,
+        AlterAction::AutoRandom(option) => table.auto_random = *option,
         AlterAction::Charset {
             charset,
             collate,

@@ -49,6 +49,8 @@ pub fn rebuilt_table(schema: &Name, old: &TableInfo, actions: &[AlterAction]) ->
             options: after.options.clone(),
             auto_inc_id: first_number.unwrap_or(0),
             auto_id_cache: after.auto_id_cache,
+            auto_random: after.auto_random,
+            shard_row_id_bits: after.shard_row_id_bits,
             update_ts: old.update_ts,
             partition,
             ..TableInfo::default()

@@ -146,6 +146,8 @@ pub(super) fn resolve(table: &TableInfo, action: &AlterAction) -> Result<Resolve
         | AlterAction::Options(_)
         | AlterAction::AutoIncrement(_)
         | AlterAction::AutoIdCache(_)
+        | AlterAction::ShardRowIds(_)
+        | AlterAction::AutoRandom(_)
         | AlterAction::ForgetKept { .. }
         | AlterAction::ClusterPrimaryKey
         | AlterAction::Repartition(_)

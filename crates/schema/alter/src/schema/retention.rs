@@ -48,6 +48,8 @@ pub(super) fn preserves_retained_indexes(action: &AlterAction) -> bool {
         | AlterAction::Comment(_)
         | AlterAction::AutoIncrement(_)
         | AlterAction::AutoIdCache(_)
+        | AlterAction::ShardRowIds(_)
+        | AlterAction::AutoRandom(_)
         | AlterAction::Options(_)
         | AlterAction::RenameTable(_)
         | AlterAction::AddForeignKey(_)

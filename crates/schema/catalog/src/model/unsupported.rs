@@ -35,13 +35,10 @@ pub struct UnusableReason {
 type KnownTidbField = (&'static str, Option<UnsupportedScope>, &'static str);
 
 const OF_TABLE: &[KnownTidbField] = &[
-    ("ShardRowIDBits", None, ""),
     ("max_shard_row_id_bits", None, ""),
     ("pre_split_regions", None, ""),
     ("auto_inc_id_extra", None, ""),
     ("auto_rand_id", None, ""),
-    ("auto_random_bits", Some(UnsupportedScope::Use), "AUTO_RANDOM"),
-    ("auto_random_range_bits", None, ""),
     (
         "old_schema_id",
         Some(UnsupportedScope::Use),
@@ -231,6 +228,13 @@ impl TableInfo {
         {
             found.push(UnusableReason::feature(
                 "a sequence counter managed by TiDB",
+                UnsupportedScope::Use,
+            ));
+        }
+        // TiDB gives the column no AUTO_INCREMENT flag, and stores its counter under another key.
+        if self.auto_random.is_set() && self.auto_random_column().is_none() {
+            found.push(UnusableReason::feature(
+                "AUTO_RANDOM set by TiDB",
                 UnsupportedScope::Use,
             ));
         }

@@ -366,7 +366,7 @@ async fn ids_fit_the_type_of_their_column() {
             assert!(matches!(error, Error::Exhausted), "{tp:?}");
             // Hidden row ids have a separate counter, so they are still available after the AUTO_INCREMENT
             // values have run out.
-            node.alloc_row_ids(id, 1).await.unwrap();
+            node.alloc_row_ids(&table(id, "t"), 1).await.unwrap();
         }
     }
 }
@@ -385,9 +385,9 @@ async fn row_ids_continue_after_the_legacy_shared_counter() {
     meta.set_auto_id(schema, id, 2).await.unwrap();
     txn.commit(CommitOptions::default()).await.unwrap();
     assert_eq!(node.alloc_auto_ids(id, 2, 1, 1).await.unwrap(), 3);
-    assert_eq!(node.alloc_row_ids(id, 2).await.unwrap(), 8001);
+    assert_eq!(node.alloc_row_ids(&table(id, "t"), 2).await.unwrap(), 8001);
     assert_eq!(node.alloc_auto_ids(id, 1, 1, 1).await.unwrap(), 5);
-    assert_eq!(node.alloc_row_ids(id, 1).await.unwrap(), 8003);
+    assert_eq!(node.alloc_row_ids(&table(id, "t"), 1).await.unwrap(), 8003);
 }
 
 #[tokio::test]

@@ -46,6 +46,7 @@ job_types! {
     RebaseAutoId = 13, "rebase auto_increment ID";
     RenameTable = 14, "rename table";
     SetDefault = 15, "set default value";
+    ShardRowIds = 16, "shard row ID";
     TableComment = 17, "modify table comment";
     RenameIndex = 18, "rename index";
     AddPartition = 19, "add partition";
@@ -188,6 +189,8 @@ impl JobType {
             AlterAction::SetDefault { .. } | AlterAction::DropDefault { .. } => JobType::SetDefault,
             AlterAction::Comment(_) | AlterAction::Options(_) => JobType::TableComment,
             AlterAction::AutoIncrement(_) => JobType::RebaseAutoId,
+            AlterAction::ShardRowIds(_) => JobType::ShardRowIds,
+            AlterAction::AutoRandom(_) => JobType::ModifyColumn,
             AlterAction::AutoIdCache(_) => JobType::AutoIdCache,
             AlterAction::RenameTable(_) => JobType::RenameTable,
             AlterAction::AddForeignKey(_) => JobType::AddForeignKey,

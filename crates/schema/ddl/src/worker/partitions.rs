@@ -91,7 +91,7 @@ impl Step<'_> {
         // Column ids must not be reused either, because rows still contain the values of dropped columns.
         let last_column = table.max_col_id.max(other.max_col_id);
         self.end_windows_by_exchange(&mut table, &mut other);
-        let keyed_row_ids = table.keyed_row_ids || other.keyed_row_ids;
+        let keyed_row_ids = table.has_irregular_row_ids() || other.has_irregular_row_ids();
         for (one, other) in table.columns.iter_mut().zip(&mut other.columns) {
             // `first_id` is the id that a column had originally. If it differs between the tables, an
             // exchanged row may hold a dropped column's value under that id, so both tables forget it.

@@ -21,7 +21,8 @@ impl Step<'_> {
     /// `after` is the final table.
     pub(super) async fn plan_row_keys(&mut self, table: &mut TableInfo, after: &TableInfo) -> Result<bool> {
         if let Some(column) = self.job.subjobs.iter().find_map(SubJob::new_numbered_column) {
-            let are_key_values = self.job.leaves_key || table.keyed_row_ids || table.has_common_row_ids();
+            let are_key_values =
+                self.job.leaves_key || table.has_irregular_row_ids() || table.has_common_row_ids();
             // Writers can enforce a foreign key only on a column that the table has before it is published.
             if are_key_values
                 || first_number(&self.job.subjobs) > 1

@@ -189,6 +189,8 @@ impl Step<'_> {
             comment: sequence.comment.clone(),
             auto_inc_id: 0,
             auto_id_cache: 0,
+            auto_random: Default::default(),
+            shard_row_id_bits: 0,
             max_col_id: 0,
             max_idx_id: 0,
             rows_since: 0,

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use ilmenite_alter::schema::SubJob;
 use ilmenite_alter::{AlterAction, DdlError, Result};
 use ilmenite_catalog::{
-    AffectedTable, Catalog, ColumnInfo, DatabaseProgram, LockMode, Meta, MetaReader, Name, ProgramId,
-    SchemaDiff, SchemaId, SchemaInfo, SchemaVersion, SchemaView, TableId, TableInfo,
+    AffectedTable, Catalog, ColumnInfo, DatabaseProgram, IdLayout, LockMode, Meta, MetaReader, Name,
+    ProgramId, SchemaDiff, SchemaId, SchemaInfo, SchemaVersion, SchemaView, TableId, TableInfo,
 };
 use ilmenite_codec::Handle;
 use ilmenite_store::Transaction;
-use ilmenite_table::{max_auto_id, row_handles};
+use ilmenite_table::{max_auto_id, max_row_id, row_handles};
 use ilmenite_types::FieldFlags;
 
 use super::locks::StepLocks;
@@ -386,7 +386,12 @@ impl StepCatalog {
                 _ => {}
             }
         }
-        let is_moved = new_column.is_some() && new_column != old_column;
+        if before.row_id_layout() != table.row_id_layout() && !table.has_clustered_key() {
+            self.locks.need(before.id, LockMode::Write);
+            self.reshard_row_ids(txn, schema, table).await?;
+        }
+        let is_resharded = before.auto_random_layout() != table.auto_random_layout();
+        let is_moved = new_column.is_some() && (new_column != old_column || is_resharded);
         if !is_moved && requested.is_none() {
             return Ok(());
         }
@@ -396,8 +401,38 @@ impl StepCatalog {
         }
         // Setting the counter also makes nodes discard their cached blocks of AUTO_INCREMENT values. Those
         // blocks may overlap values that already exist in a column that has just become AUTO_INCREMENT.
-        let allocated = requested.unwrap_or(if old_column.is_some() { last } else { 0 });
-        self.set_auto_id(txn, schema, table, Some(allocated)).await
+        let allocated = requested.unwrap_or(if old_column.is_some() {
+            table.counter_value_of(last)
+        } else {
+            0
+        });
+        self.set_auto_id(txn, schema, table, Some(allocated)).await?;
+        match table.auto_random_layout().filter(|_| is_resharded) {
+            Some(layout) => check_ids_left(
+                Meta::new(txn).auto_id(schema.id, table.id).await?,
+                layout,
+                "AUTO_RANDOM",
+            ),
+            None => Ok(()),
+        }
+    }
+
+    /// Sets the row id counter of a table whose row ids have a new layout. No writer may be active.
+    async fn reshard_row_ids(
+        &mut self,
+        txn: &mut Transaction,
+        schema: &SchemaInfo,
+        table: &mut TableInfo,
+    ) -> Result<()> {
+        let mut last = Meta::new(txn).row_id(schema.id, table.id).await? & table.max_row_id_counter();
+        for id in table.physical_ids() {
+            last = last.max(max_row_id(txn.store(), table, id, txn.start_ts()).await?);
+        }
+        if let Some(layout) = table.row_id_layout() {
+            check_ids_left(last, layout, "SHARD_ROW_ID_BITS")?;
+        }
+        (table.keyed_row_ids, self.auto_ids) = (true, true);
+        Ok(Meta::new(txn).set_row_id(schema.id, table.id, last).await?)
     }
 
     /// Sets the AUTO_INCREMENT counter to the greater of `allocated` and the largest existing value. If
@@ -440,13 +475,8 @@ impl StepCatalog {
         table: &TableInfo,
         id: TableId,
     ) -> Result<()> {
-        let ts = txn.start_ts();
-        let handles = match table.has_clustered_key() {
-            true => None,
-            false => row_handles(txn.store(), id, ts).await?,
-        };
-        if let Some(max_id) = handles.and_then(|(_, last)| last.row_id()) {
-            let max_id = u64::try_from(max_id).unwrap_or(0);
+        let max_id = max_row_id(txn.store(), table, id, txn.start_ts()).await?;
+        if max_id > 0 {
             Meta::new(txn).raise_row_id(schema.id, table.id, max_id).await?;
             self.auto_ids = true;
         }
@@ -486,7 +516,7 @@ impl StepCatalog {
         let mut meta = Meta::new(txn);
         let last = meta.row_id(schema.id, table.id).await?;
         let all = last.checked_mul(partitions.len() as u64);
-        let all = all.filter(|all| i64::try_from(*all).is_ok());
+        let all = all.filter(|all| *all <= table.max_row_id_counter());
         let all = all.ok_or_else(|| DdlError::unsupported("repartitioning of this table: renumbering the rows of its exchanged partitions would overflow \
              the row id range"))?;
         meta.raise_row_id(schema.id, table.id, all).await?;
@@ -547,4 +577,14 @@ impl StepCatalog {
         let version = Meta::new(txn).bump_schema_version(diff).await?;
         Ok(Some((version, tables)))
     }
+}
+
+/// Fails if a counter at `last` has used up so much of a new layout that the table would soon run out of ids.
+fn check_ids_left(last: u64, layout: IdLayout, option: &str) -> Result<()> {
+    if layout.max_counter().saturating_sub(last) >= layout.max_counter() / 1024 {
+        return Ok(());
+    }
+    Err(DdlError::unsupported(format!(
+        "{option} on this table: its existing ids would leave too few for new rows; use fewer shard bits"
+    )))
 }

@@ -49,6 +49,7 @@ impl Worker {
 
     async fn try_submit(&self, request: &JobRequest, ticket: Option<&JobTicket<'_>>) -> Result<JobId> {
         crate::failpoint("ddl::submit::before")?;
+        request.statement.check_version(&self.catalog).await?;
         let baseline_p99_micros = match request.statement.may_build() {
             true => self.throttler.highest_p99_micros().await,
             false => None,

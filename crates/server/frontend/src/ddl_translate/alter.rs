@@ -18,6 +18,7 @@ use super::column::{ColumnContext, ColumnDefault, check_info, declared_column, d
 use super::create::auto_id_cache;
 use super::foreign_key::foreign_key;
 use super::generated_key::loses_key;
+use super::id_sharding::{auto_random_action, row_id_bits};
 use super::index::{check_primary_parts, column_key};
 use super::partition::{check_partitions_named, partition_change, partition_info};
 use super::row_order::row_order;
@@ -356,6 +357,8 @@ impl AlterTableTranslator<'_> {
             if_not_exists,
         });
         self.actions
+            .extend(auto_random_action(Some(&table), None, column)?);
+        self.actions
             .extend(column_key(column).map(|(index, _)| Action::AddIndex(index)));
         let checks = column.checks.iter().map(check_info);
         self.actions.extend(checks.map(Action::AddCheck));
@@ -387,6 +390,9 @@ impl AlterTableTranslator<'_> {
             column: Box::new(info),
             position: position(place),
         });
+        let table = self.ctx.table(&self.target).map(|table| &**table);
+        self.actions
+            .extend(auto_random_action(table, Some(name), column)?);
         self.actions
             .extend(column_key(column).map(|(index, _)| Action::AddIndex(index)));
         let checks = column.checks.iter().map(check_info);
@@ -434,6 +440,12 @@ impl AlterTableTranslator<'_> {
         }
         if options.auto_id_cache.is_some() {
             self.actions.push(Action::AutoIdCache(auto_id_cache(options)));
+        }
+        if let Some((bits, table)) = options.shard_row_id_bits.zip(self.ctx.table(&self.target)) {
+            let bits = row_id_bits(bits, table, self.warnings);
+            if bits != table.shard_row_id_bits {
+                self.actions.push(Action::ShardRowIds(bits));
+            }
         }
         if !options.kept.is_empty() {
             let kept = options.kept.iter();

@@ -12,6 +12,7 @@ use ilmenite_types::Collation;
 use super::column::{check_info, declared_column};
 use super::foreign_key::foreign_key;
 use super::generated_key::add_generated_key;
+use super::id_sharding::{auto_random, row_id_bits};
 use super::index::{check_primary_parts, column_key, index_spec};
 use super::partition::partition_info;
 use super::{TranslateContext, check_engine};
@@ -85,7 +86,7 @@ pub(super) fn create_table(
         Some(by) => Some(Box::new(partition_info(by, &columns, ctx)?)),
         None => None,
     };
-    let mut table = TableInfo {
+    let table = TableInfo {
         name: target.table.clone(),
         charset: collation.charset().name.into(),
         collate: collation.name().into(),
@@ -104,10 +105,7 @@ pub(super) fn create_table(
         triggers: Vec::new(),
         ..TableInfo::default()
     };
-    for (name, value) in &options.kept {
-        table.set_option(name, value.as_deref());
-    }
-    let new = Box::new(NewTable {
+    let mut new = Box::new(NewTable {
         schema: target.schema,
         table,
         indexes,
@@ -115,7 +113,25 @@ pub(super) fn create_table(
         clustered,
         if_not_exists: create.if_not_exists,
     });
+    apply_options(&mut new, create, warnings)?;
     Ok(DdlStatement::CreateTable(with_legacy_bounds(new, warnings)))
+}
+
+/// Sets the options that are only displayed, and those that shard the ids.
+fn apply_options(new: &mut NewTable, create: &CreateTable, warnings: &mut Warnings) -> Result<()> {
+    for (name, value) in &create.options.kept {
+        new.table.set_option(name, value.as_deref());
+    }
+    if let Some(column) = create.columns.iter().find(|column| column.auto_random.is_some()) {
+        new.table.auto_random = auto_random(column)?;
+    }
+    // An invalid definition is reported later, unless IF NOT EXISTS makes it irrelevant.
+    if let Some(bits) = create.options.shard_row_id_bits
+        && let Ok(table) = build_table(new)
+    {
+        new.table.shard_row_id_bits = row_id_bits(bits, &table, warnings);
+    }
+    Ok(())
 }
 
 /// Gives `latin1_bin` partitioning columns the order of version 0.1.0, if the bounds increase only in that order.

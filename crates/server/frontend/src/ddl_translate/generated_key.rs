@@ -66,6 +66,7 @@ fn key_column() -> ColumnDef {
         default: None,
         on_update: None,
         auto_increment: true,
+        auto_random: None,
         primary: true,
         clustered: None,
         unique: false,

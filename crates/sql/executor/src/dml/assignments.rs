@@ -310,6 +310,6 @@ async fn changed_handle(
     }
     // The row moves to another partition, so allocate a new row ID. The old ID may already be in use there,
     // because EXCHANGE PARTITION brings in rows that were numbered by another table's counter.
-    let id = write.env.catalog.alloc_row_ids(table.info().id, 1).await?;
+    let id = write.env.catalog.alloc_row_ids(table.info(), 1).await?;
     table.handle(new, Some(id), None)
 }

@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use ilmenite_catalog::Catalog;
+use ilmenite_catalog::{Catalog, IdLayout};
 use ilmenite_error::Result;
 use ilmenite_expr::{EvalContext, SqlMode};
 use ilmenite_types::{Datum, FieldType, TypeCode};
@@ -28,16 +28,19 @@ pub struct RowNumbering<'a> {
 #[derive(Clone)]
 pub(crate) struct ReservedIds<'a> {
     numbering: RowNumbering<'a>,
+    /// The layout of the values, if the column is AUTO_RANDOM.
+    layout: Option<IdLayout>,
     values: Range<u64>,
-    /// The greatest explicit value that has been used since the table's counter was last advanced.
+    /// The greatest counter value of the explicit values that have been used since the counter was last advanced.
     greatest_explicit: Option<u64>,
 }
 
 impl<'a> ReservedIds<'a> {
-    pub(crate) fn new(mut numbering: RowNumbering<'a>) -> Self {
+    pub(crate) fn new(mut numbering: RowNumbering<'a>, table: &WritableTable) -> Self {
         numbering.increment = numbering.increment.max(1);
         ReservedIds {
             numbering,
+            layout: table.info().auto_random_layout(),
             values: 0..0,
             greatest_explicit: None,
         }
@@ -55,7 +58,9 @@ impl<'a> ReservedIds<'a> {
     /// Records that a row was inserted with this value. Later rows get greater values.
     pub(crate) fn consume(&mut self, id: Option<u64>, is_generated: bool) {
         if !is_generated {
-            self.greatest_explicit = self.greatest_explicit.max(id);
+            self.greatest_explicit = self
+                .greatest_explicit
+                .max(id.map(|id| self.layout.map_or(id, |layout| layout.counter_of(id))));
         }
         if let Some(passed) = id.and_then(|id| id.checked_sub(self.values.start)) {
             let increment = self.numbering.increment;
@@ -90,16 +95,23 @@ impl<'a> ReservedIds<'a> {
         self.publish(table).await?;
         let first = match self.numbering.insert_id.take() {
             Some(fixed) => {
-                catalog
-                    .rebase_auto_id(id, fixed.saturating_add(increment * (count - 1)))
-                    .await?;
+                advance_counter(
+                    table,
+                    Some(fixed.saturating_add(increment * (count - 1))),
+                    catalog,
+                )
+                .await?;
                 fixed
             }
             None => loop {
                 match catalog.alloc_auto_ids(id, count, increment, offset).await {
                     Err(ilmenite_catalog::Error::Exhausted) if available > 0 => return Ok(self.values.start),
                     Err(ilmenite_catalog::Error::Exhausted) if count > 1 => count = 1,
-                    first => break first?,
+                    first => {
+                        break first.map(|first| {
+                            self.layout.map_or(first, |layout| layout.in_random_shard(first))
+                        })?;
+                    }
                 }
             },
         };
@@ -175,7 +187,9 @@ pub(crate) fn id_of(table: &WritableTable, row: &[Datum]) -> Option<u64> {
 /// rejected row's value does not move the counter.
 pub(crate) async fn advance_counter(table: &WritableTable, id: Option<u64>, catalog: &Catalog) -> Result<()> {
     if let Some(id) = id {
-        catalog.rebase_auto_id(table.info().id, id).await?;
+        catalog
+            .rebase_auto_id(table.info().id, table.info().counter_value_of(id))
+            .await?;
     }
     Ok(())
 }

@@ -84,7 +84,7 @@ impl<'a> Inserter<'a> {
         nulls.is_insert = true;
         nulls.is_deferred |= target.has(Before, Insert);
         Inserter {
-            ids: ReservedIds::new(target.write.numbering()),
+            ids: ReservedIds::new(target.write.numbering(), &target.table),
             target,
             nulls,
             checks: &[],
@@ -181,7 +181,7 @@ impl<'a> Inserter<'a> {
             let first = cx
                 .env()
                 .catalog
-                .alloc_row_ids(table.info().id, rows.len() as u64)
+                .alloc_row_ids(table.info(), rows.len() as u64)
                 .await?;
             rows.iter_mut()
                 .zip(first..)

@@ -214,6 +214,7 @@ impl<'a> StoredRows<'a> {
     ) -> Result<Self> {
         let table = Arc::new(WritableTable::new(&plan.table.info)?);
         Ok(StoredRows {
+            ids: ReservedIds::new(numbering, &table),
             text: TextRows::new(input, plan, table, eval),
             numbering,
             rows: Vec::with_capacity(WRITE_ROWS),
@@ -224,7 +225,6 @@ impl<'a> StoredRows<'a> {
             shown: Vec::new(),
             next_auto_id: None,
             is_ahead: false,
-            ids: ReservedIds::new(numbering),
             first_auto_id: None,
             greatest_own_id: None,
             is_copy: false,
@@ -345,7 +345,9 @@ impl<'a> StoredRows<'a> {
             self.shown.extend(rows.iter().take(room).cloned());
         }
         if let Some(next) = self.next_auto_id {
-            self.is_ahead |= rows.iter().any(|row| id_of(&self.text.table, row) >= Some(next));
+            let table = &self.text.table;
+            let mut ids = rows.iter().filter_map(|row| id_of(table, row));
+            self.is_ahead |= ids.any(|id| table.info().counter_value_of(id) >= next);
         }
         if let Some(out) = out.filter(|_| self.is_trial || !self.is_ahead) {
             let first_row_id = self.number(&mut rows).await?;
@@ -371,7 +373,11 @@ impl<'a> StoredRows<'a> {
         for at in 0..rows.len() {
             if !needs_id(&rows[at]) {
                 let id = id_of(table, &rows[at]);
-                self.greatest_own_id = self.greatest_own_id.max(id);
+                // AUTO_RANDOM values have no order, so any explicit one may equal a generated one.
+                let is_random = table.info().auto_random.is_set();
+                self.greatest_own_id = self
+                    .greatest_own_id
+                    .max(id.map(|id| if is_random { u64::MAX } else { id }));
                 self.ids.consume(id, false);
                 continue;
             }
@@ -397,7 +403,7 @@ impl<'a> StoredRows<'a> {
         Ok(Some(
             self.numbering
                 .catalog
-                .alloc_row_ids(table.info().id, rows.len() as u64)
+                .alloc_row_ids(table.info(), rows.len() as u64)
                 .await?,
         ))
     }

@@ -3,7 +3,9 @@
 use std::fmt::Write;
 
 use ilmenite_auth::quote::{authorization, identifier, quoted};
-use ilmenite_catalog::{CheckInfo, ColumnInfo, DefaultKind, SequenceInfo, TableInfo, ViewCheck, ViewInfo};
+use ilmenite_catalog::{
+    AutoRandom, CheckInfo, ColumnInfo, DefaultKind, SequenceInfo, TableInfo, ViewCheck, ViewInfo,
+};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{SHOWN_TABLE_OPTIONS, TableName};
 use ilmenite_plan::{Privilege, virtual_schema};
@@ -228,7 +230,7 @@ fn table_text(
 ) -> String {
     let mut lines: Vec<String> = table
         .public_columns()
-        .map(|column| column_line(column, Some(&table.collate), zone))
+        .map(|column| numbered_column_line(column, Some(&table.collate), zone, table.auto_random))
         .collect();
     lines.extend(keys(table).iter().map(key_line));
     lines.extend(foreign_keys(table).map(|key| key.clause(schema)));
@@ -242,7 +244,10 @@ fn table_text(
     );
     // Writing to a string cannot fail.
     if let Some(next) = next.filter(|next| *next > 1) {
-        let _ = write!(text, " AUTO_INCREMENT={next}");
+        let _ = match table.auto_random.is_set() {
+            true => write!(text, " /*T![auto_rand_base] AUTO_RANDOM_BASE={next} */"),
+            false => write!(text, " AUTO_INCREMENT={next}"),
+        };
     }
     let _ = write!(text, " DEFAULT CHARSET={}", table.charset);
     let collation = Collation::stored(&table.charset, &table.collate);
@@ -254,6 +259,9 @@ fn table_text(
     if table.auto_id_cache > 0 {
         let size = table.auto_id_cache;
         let _ = write!(text, " /*T![auto_id_cache] AUTO_ID_CACHE={size} */");
+    }
+    if table.row_id_layout().is_some() {
+        let _ = write!(text, " /*T! SHARD_ROW_ID_BITS={} */", table.shard_row_id_bits);
     }
     for (name, value) in shown_options(table) {
         let _ = match name {
@@ -291,6 +299,16 @@ fn is_mysqls_default(collation: Collation) -> bool {
 /// Returns a column's definition. Its character set and collation are omitted if `table_collation` implies
 /// them. A TIMESTAMP default is shown in `zone`.
 pub fn column_line(column: &ColumnInfo, table_collation: Option<&str>, zone: &TimeZone) -> String {
+    numbered_column_line(column, table_collation, zone, AutoRandom::default())
+}
+
+/// Works like `column_line`, but prints the table's AUTO_RANDOM attribute, if any, instead of AUTO_INCREMENT.
+fn numbered_column_line(
+    column: &ColumnInfo,
+    table_collation: Option<&str>,
+    zone: &TimeZone,
+    random: AutoRandom,
+) -> String {
     let ty = &*column.published_type();
     let mut line = format!("{} {}", identifier(&column.name.original), type_text(ty));
     if matches!(ty.tp, TypeCode::Enum | TypeCode::Set) || has_charset(ty) {
@@ -356,7 +374,11 @@ pub fn column_line(column: &ColumnInfo, table_collation: Option<&str>, zone: &Ti
         }
     }
     if auto_increment {
-        line.push_str(" AUTO_INCREMENT");
+        let _ = match (random.shard_bits, random.range_bits) {
+            (0, _) => write!(line, " AUTO_INCREMENT"),
+            (bits, 64) => write!(line, " /*T![auto_rand] AUTO_RANDOM({bits}) */"),
+            (bits, range) => write!(line, " /*T![auto_rand] AUTO_RANDOM({bits}, {range}) */"),
+        };
     }
     if column.invisible {
         line.push_str(" /*!80023 INVISIBLE */");

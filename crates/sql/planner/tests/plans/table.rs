@@ -39,6 +39,8 @@ pub(crate) fn table(create: &CreateTable, id: i64) -> TableInfo {
         comment: String::new(),
         auto_inc_id: 0,
         auto_id_cache: 0,
+        auto_random: Default::default(),
+        shard_row_id_bits: 0,
         max_idx_id: 0,
         rows_since: 0,
         obstacle: None,

@@ -360,6 +360,16 @@ impl Merge<'_> {
         if cache != now.auto_id_cache {
             self.actions.push(AlterAction::AutoIdCache(cache));
         }
+        let bits = snapshots.map(|table| table.shard_row_id_bits);
+        let bits = self.merge_attribute("SHARD_ROW_ID_BITS", &now.name, bits)?;
+        if bits != now.shard_row_id_bits {
+            self.actions.push(AlterAction::ShardRowIds(bits));
+        }
+        let option = snapshots.map(|table| table.auto_random);
+        let option = self.merge_attribute("AUTO_RANDOM", &now.name, option)?;
+        if option != now.auto_random {
+            self.actions.push(AlterAction::AutoRandom(option));
+        }
         for option in BTreeSet::from_iter(
             snapshots
                 .before

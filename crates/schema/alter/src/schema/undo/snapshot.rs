@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use ilmenite_catalog::{
-    CheckInfo, ColumnId, ColumnInfo, ForeignKey, IndexId, IndexInfo, Name, PartitionInfo, SchemaView,
-    TableId, TableInfo,
+    AutoRandom, CheckInfo, ColumnId, ColumnInfo, ForeignKey, IndexId, IndexInfo, Name, PartitionInfo,
+    SchemaView, TableId, TableInfo,
 };
 use ilmenite_parser::{LexMode, SourceTokenKind, source_tokens};
 use ilmenite_types::FieldFlags;
@@ -301,6 +301,10 @@ pub(super) struct TableSnapshot {
     /// The default character set and collation.
     pub charset: (String, String),
     pub auto_id_cache: i64,
+    #[serde(default)]
+    pub auto_random: AutoRandom,
+    #[serde(default)]
+    pub shard_row_id_bits: u8,
     pub options: BTreeMap<String, String>,
     pub counter_job: JobId,
 }
@@ -342,6 +346,8 @@ impl TableSnapshot {
             comment: table.comment,
             charset: (table.charset, table.collate),
             auto_id_cache: table.auto_id_cache,
+            auto_random: table.auto_random,
+            shard_row_id_bits: table.shard_row_id_bits,
             options: table.options.into_iter().collect(),
             counter_job: lineage.counter_job,
         }

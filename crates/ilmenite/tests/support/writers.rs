@@ -9,19 +9,19 @@ use mysql_async::{Conn, OptsBuilder};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::support::{admin_check, number, run, within};
+use super::{admin_check, number, run, within};
 
 const WRITERS: u64 = 2;
 const PAUSE: Duration = Duration::from_millis(5);
 /// The errors with which a server closes a connection, or interrupts its statement, when it stops.
 const SHUTDOWN_ERRORS: [u16; 2] = [1053, 1317];
 
-pub(super) struct Writers {
+pub(crate) struct Writers {
     stop: CancellationToken,
     tasks: JoinSet<Vec<(u64, Instant)>>,
 }
 
-pub(super) async fn connect(address: SocketAddr) -> mysql_async::Result<Conn> {
+pub(crate) async fn connect(address: SocketAddr) -> mysql_async::Result<Conn> {
     let opts = OptsBuilder::default()
         .ip_or_hostname("127.0.0.1")
         .tcp_port(address.port());
@@ -54,7 +54,7 @@ async fn write(first_id: u64, addresses: Vec<SocketAddr>, stop: CancellationToke
 
 impl Writers {
     /// Creates the table through `conn`, and starts writers that try the addresses in turn.
-    pub(super) async fn start(conn: &mut Conn, addresses: &[SocketAddr]) -> Writers {
+    pub(crate) async fn start(conn: &mut Conn, addresses: &[SocketAddr]) -> Writers {
         run(
             conn,
             "CREATE TABLE written (id BIGINT, part INT, pad CHAR(32), PRIMARY KEY (id, part))",
@@ -70,7 +70,7 @@ impl Writers {
 
     /// Stops the writers, and asserts that `conn` finds every acknowledged transaction, and only whole ones. Returns
     /// the times of the acknowledgements, in order.
-    pub(super) async fn verify(self, conn: &mut Conn) -> Vec<Instant> {
+    pub(crate) async fn verify(self, conn: &mut Conn) -> Vec<Instant> {
         self.stop.cancel();
         let acknowledged = self.tasks.join_all().await.concat();
         let stored: Vec<(u64, u64)> = conn
@@ -89,7 +89,7 @@ impl Writers {
 }
 
 /// Waits until the writers have committed through the server behind `conn`.
-pub(super) async fn wait_for_commits(conn: &mut Conn) {
+pub(crate) async fn wait_for_commits(conn: &mut Conn) {
     let count = "SELECT COUNT(*) FROM written";
     let before = number(conn, count).await;
     within(120, "some commits", async {
