@@ -215,12 +215,13 @@ async fn leader_and_standby_are_upgraded_downgraded_and_finalized_under_load() {
                 run(&mut pair[old].connect().await, "ADMIN SWITCHOVER").await;
                 wait_until_ready(&pair[new]).await;
             }
-            wait_for_standby(&pair[leader], "following").await;
             let conn = &mut pair[leader].connect().await;
+            // The old leader counts even before it has restarted as a standby.
             if leader == new && program == Current {
                 assert_finalizing_waits_for(conn, "standby").await;
                 assert_features_are_refused(conn).await;
             }
+            wait_for_standby(&pair[leader], "following").await;
             pair[standby].stop().await;
             pair[standby].program = program;
             let begin = pair[standby].spawn() as usize;
@@ -269,8 +270,17 @@ async fn lone_server_finalizes_at_startup_unless_told_not_to() {
     for sql in ["ADMIN SHOW UPGRADE", "ADMIN FINALIZE UPGRADE"] {
         assert_eq!(refused(&mut connect_as(&server, "plain").await, sql).await, 1227);
     }
+
+    // A start that fails does not finalize.
+    server.stop().await;
+    let init_file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&init_file, "SELECT * FROM test.missing;\n").unwrap();
+    server.set_args(&["--init-file", init_file.path().to_str().unwrap()]);
+    server.spawn();
+    assert_eq!(server.exit(120).await.code(), Some(1));
     server.set_args(&[]);
-    replace(&mut server, Previous).await;
+    server.program = Previous;
+    server.restart().await;
     replace(&mut server, Current).await;
     assert_features_work(&mut server.connect().await).await;
     server.stop().await;

@@ -202,8 +202,7 @@ impl AutoIds<'_> {
             (None, table) => table.and_then(|table| u64::try_from(table.auto_id_cache).ok()),
         };
         let batch = cached.filter(|size| *size > 0);
-        let is_random = table.is_some_and(|table| table.auto_random.is_set());
-        let may_keep = self.ids.private || self.catalog.config.alone || is_random;
+        let may_keep = self.ids.private || self.catalog.config.alone;
         AllocationLimits {
             in_store: match self.ids.counter {
                 Counter::AutoIncrement => batch == Some(1) || (batch.is_none() && !may_keep),

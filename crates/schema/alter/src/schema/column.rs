@@ -52,7 +52,8 @@ pub(super) fn check_default(column: &ColumnInfo) -> Result<()> {
 pub(super) fn check_auto_increment(table: &TableInfo) -> Result<()> {
     if table.auto_random.is_set() && table.auto_random_column().is_none() {
         return Err(DdlError::unsupported(
-            "AUTO_RANDOM column: it must be a BIGINT, and the first column of a clustered primary key",
+            "AUTO_RANDOM column: it must be a BIGINT, and the first column of a clustered primary key that exists \
+             before any ALTER TABLE",
         ));
     }
     let mut auto = table

@@ -392,6 +392,16 @@ async fn row_ids_continue_after_the_legacy_shared_counter() {
 
 #[tokio::test]
 async fn auto_id_cache_one_gives_consecutive_ids_across_nodes() {
+    assert_consecutive_across_nodes(|table| table.auto_id_cache = 1).await;
+}
+
+/// A cached value could collide with one that was inserted explicitly on another node.
+#[tokio::test]
+async fn auto_random_counter_is_not_cached_in_a_cluster() {
+    assert_consecutive_across_nodes(|table| table.auto_random.shard_bits = 5).await;
+}
+
+async fn assert_consecutive_across_nodes(change: fn(&mut TableInfo)) {
     let t = TestStore::new();
     let nodes = [t.node("cache-a").await, t.node("cache-b").await];
     let (id, _) = create_table(&nodes[0], "t").await;
@@ -399,7 +409,7 @@ async fn auto_id_cache_one_gives_consecutive_ids_across_nodes() {
     let mut txn = begin(&t.store).await;
     let mut meta = Meta::new(&mut txn);
     let mut info = meta.read().table(schema, id).await.unwrap().unwrap();
-    info.auto_id_cache = 1;
+    change(&mut info);
     meta.put_table(schema, &info).unwrap();
     meta.bump_schema_version(of_table(39, schema, id)).await.unwrap();
     txn.commit(CommitOptions::default()).await.unwrap();

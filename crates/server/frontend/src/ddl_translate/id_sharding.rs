@@ -12,7 +12,7 @@ pub(super) fn auto_random(column: &ColumnDef) -> Result<AutoRandom> {
     };
     if !(1..=MAX_SHARD_BITS).contains(&shard_bits) || !(32..=64).contains(&range_bits) {
         return Err(Error::unsupported_ddl(format!(
-            "Unsupported AUTO_RANDOM on column '{}': the shard bits must be from 1 to {MAX_SHARD_BITS}, and the range \
+            "AUTO_RANDOM on column '{}': the shard bits must be from 1 to {MAX_SHARD_BITS}, and the range \
              bits from 32 to 64",
             column.name
         )));

@@ -49,6 +49,11 @@ pub(super) fn row_order(
         )));
         return Ok(None);
     }
+    if before.row_id_layout().is_some() {
+        warnings.warn(&Error::unknown(
+            "ORDER BY removes SHARD_ROW_ID_BITS, because the rows get new keys",
+        ));
+    }
     let is_known = |name: &str| before.column(name).is_some_and(|column| column.is_shown());
     match columns.iter().find(|(name, _)| !is_known(name)) {
         Some((name, _)) => Err(Error::unknown_column(name, "order clause")),
