@@ -391,4 +391,13 @@ impl StatementContext {
             _ => Error::query_interrupted(),
         }
     }
+
+    /// Runs `work` until it completes or the statement is interrupted. Work that need not wait always completes.
+    pub async fn until_stopped<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        tokio::select! {
+            biased;
+            result = work => result,
+            () = self.cancel.cancelled() => Err(self.stop_error()),
+        }
+    }
 }

@@ -42,7 +42,7 @@ pub fn run<'a>(
     sink: &'a mut dyn ResultSink,
 ) -> BoxFuture<'a, Result<StatementOutcome>> {
     Box::pin(async move {
-        let mut found = rows(ctx, show).await?;
+        let mut found = ctx.statement.until_stopped(Box::pin(rows(ctx, show))).await?;
         match &show.filter {
             Some(ShowFilter::Like(pattern)) => {
                 like(ctx, &mut found, programs::pattern_column(&show.what), pattern)?

@@ -76,7 +76,10 @@ impl SessionContext {
                 });
             }
         };
-        let mut stats = engine.known_tables.get(&engine.store, stored).await?;
+        let mut stats = self
+            .statement
+            .until_stopped(engine.known_tables.get(&engine.store, stored))
+            .await?;
         stats.rows = stats.rows.max(1.0);
         if is_simulated && !stored.physical_ids().eq(table.physical_ids()) {
             (stats.partition_rows, stats.statistics) = (None, None);

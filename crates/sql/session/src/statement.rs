@@ -52,7 +52,7 @@ pub use plan::{access, is_dml, plan};
 pub use prepared::{PreparedPlan, describe, describe_for_view, run_prepared};
 pub use read_only::{check_read_only, check_targets_writable};
 pub use result_columns::column_definitions;
-pub use run::{run_planned, until_stopped};
+pub use run::run_planned;
 pub use stored_result::{StoredResult, run_query_into};
 pub use tables::{PlanView, StatementTables};
 pub use views::{TEXT_MODES, ViewSource, view_columns};

@@ -14,6 +14,7 @@ pub(crate) mod statement;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use futures::TryFutureExt;
 use ilmenite_base::memory::MemoryTracker;
 use ilmenite_catalog::{
     Catalog, PinOutcome, SchemaView, SessionId, TableId, TableInfo, TableRef, TransactionPins,
@@ -481,7 +482,7 @@ impl SessionTxn {
             return self.own_statement(vars, next, access).await;
         };
         let is_first = open.txn.lock().is_none();
-        let mut txn = open.take(store).await?;
+        let mut txn = self.current_statement.until_stopped(open.take(store)).await?;
         self.begin_statement(&mut txn, open);
         let whole = txn.check_whole();
         let mut work = StatementTxn {
@@ -502,13 +503,20 @@ impl SessionTxn {
         if open.reads_committed() || (open.locks_plain_reads() && access == Access::Read) {
             work.read_ts = match self.query_snapshot {
                 Some(ts) => ts,
-                None => store.timestamp().await?,
+                None => self.timestamp().await?,
             };
         }
         // Fail the statement if the transaction has lost some of its buffered writes, because the statement
         // could not read them back. The transaction is then rolled back like a deadlock victim.
         whole?;
         Ok(work)
+    }
+
+    /// Returns a new timestamp, unless the statement is interrupted first.
+    pub(crate) async fn timestamp(&self) -> Result<Timestamp> {
+        self.current_statement
+            .until_stopped(self.store.timestamp().err_into())
+            .await
     }
 
     /// Connects a transaction to the connection's memory quota and to the node's services.
@@ -520,7 +528,10 @@ impl SessionTxn {
 
     /// Starts a single-statement transaction.
     async fn begin_own(&self, mode: TxnMode, isolation: Isolation) -> Result<Transaction> {
-        let mut txn = begin(&self.store, mode, isolation).await?;
+        let mut txn = self
+            .current_statement
+            .until_stopped(begin(&self.store, mode, isolation))
+            .await?;
         self.attach(&mut txn);
         txn.set_of_one_statement();
         Ok(txn)

@@ -26,7 +26,6 @@ use ilmenite_session::SessionContext;
 use ilmenite_session::scratch::StatementTempDir;
 use ilmenite_session::statement::{
     StatementTables, access, begin_run, check_read_only, eval_context, plan, run_planned, run_query_or_dml,
-    until_stopped,
 };
 use ilmenite_session::summary::DigestedPlan;
 use ilmenite_session::txn::StatementTxn;
@@ -369,7 +368,7 @@ impl<'p> BulkCopy<'p> {
             ts,
         };
         let sending = send(&env, self.query, &[], SubqueryRows::new(0), eval, view, &mut sink);
-        until_stopped(&env, sending).await?;
+        env.statement.until_stopped(sending).await?;
         ctx.txn.confirm_read(ts)?;
         Ok(StagedQuery {
             scratch,

@@ -26,7 +26,7 @@ use ilmenite_planner::{PlanEnv, PlanMode, plan_load};
 use ilmenite_session::SessionContext;
 use ilmenite_session::statement::{
     PlanView, RunVariables, StatementTables, apply_side_effects, begin_run, build_options,
-    check_targets_writable, eval_context, load_runs_programs, load_with_programs, until_stopped,
+    check_targets_writable, eval_context, load_runs_programs, load_with_programs,
 };
 use ilmenite_session::txn::{Access, StatementTxn};
 use ilmenite_stats::write_counters;
@@ -102,7 +102,7 @@ async fn run(
         let savepoint = (!own).then(|| transaction.savepoint());
         let transaction = TxnHandle::Exclusive(transaction);
         let loading = load(&env, statement, input.as_deref(), &plan, &eval, transaction, sink);
-        let loaded = until_stopped(&env, loading).await;
+        let loaded = env.statement.until_stopped(loading).await;
         if loaded.is_err()
             && let Some(savepoint) = savepoint
         {

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use futures::TryFutureExt;
 use ilmenite_base::ErrorClass;
 use ilmenite_error::{Result, code};
 use ilmenite_executor::{
-    AttemptResult, CurrentReadOptions, Profile, ResultSink, Retries, SentRowCounts, StatementEnv,
-    StatementOutcome, SubqueryRows, TxnHandle, attempt, scans_of, send, shares_transaction,
+    AttemptResult, CurrentReadOptions, Profile, ResultSink, Retries, SentRowCounts, StatementOutcome,
+    SubqueryRows, TxnHandle, attempt, scans_of, send, shares_transaction,
 };
 use ilmenite_expr::{EvalContext, Subqueries};
 use ilmenite_plan::{PlannedStatement, PlannedStatementKind};
@@ -79,7 +80,7 @@ pub async fn run_planned(
                 let env = ctx.statement_env();
                 let view = work.view(env.store);
                 let sending = send(&env, plan, planned.subqueries(), rows, eval, view, sink);
-                until_stopped(&env, sending).await
+                env.statement.until_stopped(sending).await
             };
             match &result {
                 Err(error) if error.code == code::deadlock => Box::pin(work.abandon(&mut ctx.txn)).await,
@@ -123,15 +124,6 @@ pub(super) fn query_outcome(sent: &SentRowCounts, set: Option<u64>) -> Statement
         rows_sent: Some(sent.rows),
         last_insert_id: set.unwrap_or_default(),
         ..StatementOutcome::default()
-    }
-}
-
-/// Runs `work` until it completes or the statement is interrupted.
-pub async fn until_stopped<T>(env: &StatementEnv<'_>, work: impl Future<Output = Result<T>>) -> Result<T> {
-    tokio::select! {
-        biased;
-        result = work => result,
-        () = env.statement.cancel.cancelled() => Err(env.statement.stop_error()),
     }
 }
 
@@ -210,9 +202,11 @@ async fn try_once(
     } else if number == 1 && isolation == Isolation::ReadCommitted {
         read_ts
     } else if number == 1 && planned.reads_what_it_locks() {
-        env.store.recent_timestamp().await?
+        ctx.statement
+            .until_stopped(env.store.recent_timestamp().err_into())
+            .await?
     } else {
-        env.store.timestamp().await?
+        ctx.txn.timestamp().await?
     };
     let newest = CurrentReadOptions {
         as_of,
@@ -230,7 +224,7 @@ async fn try_once(
             TxnHandle::Exclusive(transaction),
             newest,
         );
-        until_stopped(&env, attempting).await
+        env.statement.until_stopped(attempting).await
     };
     match attempted {
         Ok(done) => {

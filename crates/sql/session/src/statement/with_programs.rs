@@ -19,7 +19,7 @@ use ilmenite_plan::{LoadPlan, PlannedStatement, PlannedStatementKind, QueryPlan}
 use ilmenite_vars::SessionVars;
 
 use super::eval_context::{RunVariables, apply_side_effects};
-use super::run::{finish, query_outcome, streams, until_stopped};
+use super::run::{finish, query_outcome, streams};
 use super::tables::StatementTables;
 use crate::context::SessionContext;
 use crate::programs::calls::ProgramCalls;
@@ -185,10 +185,9 @@ async fn send_rows(
         ts: unit.txn.read_ts,
     };
     let (subqueries, rows) = (statement.planned.subqueries(), statement.rows.clone());
-    let sending = until_stopped(
-        &env,
-        send(&env, plan, subqueries, rows, statement.eval, view, sink),
-    );
+    let sending = env
+        .statement
+        .until_stopped(send(&env, plan, subqueries, rows, statement.eval, view, sink));
     let sent = unit
         .calls
         .drive(ctx, statement.eval, statement.variables, sending)
@@ -262,7 +261,7 @@ async fn attempt_once(
             ctx,
             statement.eval,
             statement.variables,
-            until_stopped(&env, attempting),
+            env.statement.until_stopped(attempting),
         )
         .await?;
     ctx.txn.confirm_read(newest.as_of)?;
@@ -357,7 +356,9 @@ pub async fn load_with_programs(
     let mut unit = Unit::begin(ctx, work, eval, Arc::new([plan.table.info.id])).await?;
     let loaded = {
         let (env, txn) = (unit.calls.env(), TxnHandle::Shared(&*unit.calls));
-        let loading = until_stopped(&env, load(&env, statement, path, plan, eval, txn, sink));
+        let loading = env
+            .statement
+            .until_stopped(load(&env, statement, path, plan, eval, txn, sink));
         unit.calls.drive(ctx, eval, variables, loading).await
     };
     let loaded = unit.settle(ctx, loaded).await;

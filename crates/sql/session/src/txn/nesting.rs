@@ -183,7 +183,7 @@ impl SessionTxn {
     pub(crate) async fn current_read(&self, unit: &UnitTxn, number: u32) -> Result<CurrentReadOptions> {
         let as_of = match unit.mode == TxnMode::Optimistic || (unit.is_own && number == 1) {
             true => unit.shared.write()?.start_ts(),
-            false => self.store.timestamp().await?,
+            false => self.timestamp().await?,
         };
         let mut txn = unit.shared.write()?;
         if unit.is_own && txn.snapshot_ts().is_some() {

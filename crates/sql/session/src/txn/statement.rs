@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::TryFutureExt;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ReadView, StatementContext};
 use ilmenite_plan::PlannedStatement;
@@ -95,14 +96,18 @@ impl StatementTxn {
     ) -> Result<()> {
         let is_open = self.read_ts == Timestamp::MAX;
         match &mut self.txn {
-            None if is_open && one_key => self.read_ts = session.store.point_read_timestamp().await?,
-            None if is_open => self.read_ts = session.store.timestamp().await?,
+            None if is_open && one_key => {
+                self.read_ts = statement
+                    .until_stopped(session.store.point_read_timestamp().err_into())
+                    .await?;
+            }
+            None if is_open => self.read_ts = session.timestamp().await?,
             None => {}
             Some(txn) if is_open => {
                 self.read_ts = if self.is_first {
                     txn.start_ts()
                 } else {
-                    session.store.timestamp().await?
+                    session.timestamp().await?
                 };
                 take_snapshot(txn, self.read_ts);
             }
@@ -110,8 +115,7 @@ impl StatementTxn {
                 let table_of = |id| session.pins.lock().table_of(id);
                 // The future is boxed so that it does not enlarge the futures of other statements.
                 let correcting = Box::pin(correct_snapshot(txn, table_of));
-                let corrected = statement.cancel.run_until_cancelled(correcting).await;
-                corrected.ok_or_else(|| statement.stop_error())??;
+                statement.until_stopped(correcting.err_into()).await?;
             }
             Some(_) => {}
         }
