@@ -12,6 +12,10 @@ use crate::statement::StatementContext;
 /// usually finished already.
 const IMMEDIATE_RETRIES: u32 = 2;
 
+/// The number of rows that the attempts of a statement may read before a failed validation ends it. Each further
+/// attempt of a large statement would take long, and would probably meet another insert.
+const MAX_REVALIDATED_ROWS: u64 = 30_000;
+
 const POLICY: RetryPolicy = RetryPolicy {
     max_attempts: 256,
     max_elapsed: Duration::from_secs(60),
@@ -62,7 +66,12 @@ impl Retries {
             // conflicts only when it commits.
             self.began = Instant::now();
         }
+        let is_futile = error.code == code::deadlock
+            && !error.is_row_lock_deadlock()
+            && self.attempt > 1
+            && statement.rows_read() > MAX_REVALIDATED_ROWS;
         if !conflict
+            || is_futile
             || (optimistic && !own)
             || !POLICY.allows(self.attempt, self.began.elapsed())
             || statement.cancel.is_cancelled()

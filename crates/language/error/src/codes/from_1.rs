@@ -189,7 +189,7 @@ codes! {
         "Check the arguments.";
     deadlock() = 1213 b"40001" Transient "Deadlock found when trying to get lock; try restarting transaction",
         "Retry the transaction. For row locks, the message ends with the table and index, and SHOW ENGINE INNODB STATUS shows the statements.";
-    serialization_failure() = 1213 b"40001" Transient "Deadlock found when trying to get lock; try restarting transaction. Serialization failure: another transaction changed or inserted into a range that this transaction read",
+    serialization_failure() = 1213 b"40001" Transient "Deadlock found when trying to get lock; try restarting transaction. Serialization failure: another transaction changed or inserted into a range that this transaction read. If this recurs, change fewer rows at a time or use READ COMMITTED",
         "The transaction was rolled back. Retry it. The message ends with the table and index.";
     match_on_derived_rows() = 1214 b"HY000" User "The used table type doesn't support FULLTEXT indexes: MATCH needs the rows of a base table",
         "Move MATCH into the derived table or view, next to the table that has the index.";
