@@ -58,19 +58,31 @@ impl Catalog {
         self.auto_ids.forget(table);
     }
 
-    /// Deletes a temporary table's rows and ownership record, unless the table has been converted into a
-    /// regular table. The table must no longer be in use.
-    pub fn delete_private_table(&self, table: TableId) -> BoxFuture<'_, Result<()>> {
+    /// Marks temporary tables as dropped, and returns those that have not been converted into regular tables. They
+    /// must no longer be in use.
+    pub async fn drop_private_tables(&self, tables: Vec<TableId>) -> Result<Vec<TableId>> {
+        tables
+            .iter()
+            .for_each(|table| self.forget_private_counters(*table));
+        run_txn(&self.store, CommitOptions::default(), move |txn| {
+            condemn(txn, tables.clone()).boxed()
+        })
+        .await
+    }
+
+    /// Applies `drop_private_tables`, and deletes their rows and ownership records.
+    pub fn delete_private_tables(&self, tables: Vec<TableId>) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            self.forget_private_counters(table);
-            let options = CommitOptions::default;
-            if !run_txn(&self.store, options(), move |txn| condemn(txn, table).boxed()).await? {
-                return Ok(());
-            }
-            let (start, end) = table_range(table);
-            self.store.delete_range(KeyRange::new(start, end)).await?;
-            run_txn(&self.store, options(), move |txn| {
-                async move { Ok::<_, Error>(txn.delete(keys::private(table), Check::None)?) }.boxed()
+            let tables = self.drop_private_tables(tables).await?;
+            let ranges = tables.iter().map(|table| table_range(*table));
+            self.store
+                .delete_ranges(ranges.map(|(start, end)| KeyRange::new(start, end)).collect())
+                .await?;
+            run_txn(&self.store, CommitOptions::default(), move |txn| {
+                let deleted = tables
+                    .iter()
+                    .try_for_each(|table| txn.delete(keys::private(*table), Check::None));
+                std::future::ready(deleted.map_err(Error::from)).boxed()
             })
             .await
         })
@@ -103,17 +115,17 @@ async fn note(txn: &mut Transaction, session: SessionId, count: i64) -> Result<T
     Ok(first)
 }
 
-/// Marks a temporary table as being deleted. Returns whether the record of which session owns the table still
-/// exists.
-async fn condemn(txn: &mut Transaction, table: TableId) -> Result<bool> {
-    let key = keys::private(table);
-    let Some(stored) = txn.get(&key).await? else {
-        return Ok(false);
-    };
-    let mut table: TemporaryTableRecord = decode(&key, &stored)?;
-    table.dropped = true;
-    txn.put(key, encode(&table)?, Check::Unchanged)?;
-    Ok(true)
+/// Marks temporary tables as being deleted. Returns those whose ownership record still exists.
+async fn condemn(txn: &mut Transaction, tables: Vec<TableId>) -> Result<Vec<TableId>> {
+    let (keys, mut found) = (Vec::from_iter(tables.into_iter().map(keys::private)), Vec::new());
+    for (stored, key) in txn.batch_get(&keys).await?.into_iter().zip(keys) {
+        let Some(stored) = stored else { continue };
+        let mut table: TemporaryTableRecord = decode(&key, &stored)?;
+        table.dropped = true;
+        txn.put(key, encode(&table)?, Check::Unchanged)?;
+        found.push(table.id);
+    }
+    Ok(found)
 }
 
 impl Meta<'_> {

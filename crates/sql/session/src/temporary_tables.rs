@@ -95,10 +95,8 @@ impl ClaimedTables {
     /// Deletes the tables whose ids were reserved, and their data, without making them visible to other
     /// sessions.
     pub async fn discard(self, catalog: &Catalog) {
-        for table in self.ids {
-            if let Err(e) = catalog.delete_private_table(table).await {
-                tracing::warn!(table, error = %e, "cannot delete a partially restored table; it will be cleaned up later");
-            }
+        if let Err(e) = catalog.delete_private_tables(self.ids.collect()).await {
+            tracing::warn!(error = %e, "cannot delete partially restored tables; they will be cleaned up later");
         }
     }
 }
@@ -226,10 +224,17 @@ impl SessionContext {
         if self.temp_tables.dropped.is_empty() || self.txn.in_transaction() {
             return;
         }
-        for table in std::mem::take(&mut self.temp_tables.dropped) {
-            if let Err(e) = self.engine.catalog.delete_private_table(table).await {
-                tracing::warn!(table, error = %e, "cannot delete the rows of a dropped temporary table; they will be cleaned up later");
-            }
+        let (catalog, tables) = (
+            &self.engine.catalog,
+            std::mem::take(&mut self.temp_tables.dropped),
+        );
+        // On a remote store, deleting a range contacts every region, so `remove_abandoned` does it for many tables.
+        let dropped = match self.engine.store.exclusive() {
+            true => catalog.delete_private_tables(tables).await,
+            false => catalog.drop_private_tables(tables).await.map(drop),
+        };
+        if let Err(e) = dropped {
+            tracing::warn!(error = %e, "cannot delete dropped temporary tables; they will be cleaned up later");
         }
     }
 
@@ -247,8 +252,8 @@ impl SessionContext {
 /// Removes private tables whose session has ended. Each node removes its own, and the DDL owner removes those
 /// of dead nodes.
 ///
-/// A table is removed only when two consecutive passes find it abandoned, because on the first pass it may
-/// still be in the process of being created.
+/// Unless it was dropped, a table is removed only when two consecutive passes find it abandoned, because on the first
+/// pass it may still be in the process of being created.
 pub async fn remove_abandoned(engine: &NodeServices) -> Result<()> {
     let catalog = &engine.catalog;
     let tables = catalog.private_tables().await?;
@@ -266,13 +271,21 @@ pub async fn remove_abandoned(engine: &NodeServices) -> Result<()> {
             }
             is_owner && !live.iter().any(|node| node.id == table.session.node)
         });
+        gone.extend(
+            abandoned
+                .clone()
+                .filter(|table| table.dropped)
+                .map(|table| table.id),
+        );
         let abandoned: BTreeSet<TableId> = abandoned.map(|table| table.id).collect();
         gone.extend(abandoned.intersection(&in_use.abandoned));
         in_use.abandoned = abandoned;
     }
-    for table in gone {
-        catalog.delete_private_table(table).await?;
-        tracing::info!(table, "removed an abandoned temporary or unpublished table");
+    if !gone.is_empty() {
+        catalog
+            .delete_private_tables(gone.iter().copied().collect())
+            .await?;
+        tracing::debug!(tables = ?gone, "removed dropped or abandoned private tables");
     }
     Ok(())
 }
