@@ -10,21 +10,24 @@
 mod point;
 mod range;
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::try_join_all;
 use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_error::Result;
 use ilmenite_plan::{LockWait, Node, NodeKind, TableScan};
 use ilmenite_store::{
-    self as store, GapWait, KeyRange, LockKind, LockRequest, LockedKeys, Locker, RangeLockRequest, Timestamp,
+    self as store, GapWait, KeyRange, LockKind, LockRequest, LockedKeys, Locker, RangeLockRequest, ReadRole,
+    RowPredicate, Timestamp,
 };
 
 use crate::runtime::{ReadView, Runtime};
 use crate::statement_locks::{StatementLocks, has_node};
 
-pub(crate) use range::{Entry, EntryRules, LockingCursor, record_size};
+pub(crate) use range::{Entry, EntryRules, LockingCursor, append_entries, record_size};
 
 /// The number of keys that a statement locks one by one for reading, before it tries to lock their whole
 /// table or index instead. This bounds the memory of a large join or index scan.
@@ -108,7 +111,7 @@ impl<'r> ScanLock<'r> {
 
     /// Locks all keys without waiting, and returns their values. Otherwise it locks nothing, and returns a key
     /// that is locked or has changed after `ts`.
-    async fn try_keys(
+    pub(crate) async fn try_keys(
         &self,
         keys: &[Bytes],
         ts: Timestamp,
@@ -120,6 +123,7 @@ impl<'r> ScanLock<'r> {
         }
         let request = LockRequest {
             for_update_ts: ts,
+            skips_locked: self.skips_locked(),
             ..self.locker().request(keys.to_vec(), kind, Duration::ZERO)
         };
         match self.locker().lock(request).await {
@@ -178,6 +182,50 @@ impl<'r> ScanLock<'r> {
             gap_wait: self.gap_wait(),
         };
         Ok(self.locker().lock_range(&request).await?)
+    }
+
+    /// Returns the number of leading ranges that no uncommitted write blocks. The store must not have range locks.
+    pub(crate) async fn count_unblocked(&self, ranges: &[KeyRange]) -> Result<usize> {
+        let checks = Vec::from_iter(ranges.iter().map(|range| self.try_range(range, &[])));
+        Ok(try_join_all(checks)
+            .await?
+            .iter()
+            .take_while(|blocked| blocked.is_none())
+            .count())
+    }
+
+    /// Returns whether the scan may read at the statement's timestamp while it checks for uncommitted writes, instead of
+    /// afterwards. It can then miss an insert that commits in between, so the statement must be one that is validated
+    /// and repeated, and that has only just begun.
+    pub(crate) fn may_read_at_start(&self) -> bool {
+        self.locker().is_autocommit()
+            && self.statement.unlocked_ranges.is_some()
+            && self.rt.env.statement.rows_read() == 0
+    }
+
+    /// Makes the commit check that no matching row has appeared in the ranges after `ts`, if the store has not locked
+    /// them. SKIP LOCKED asks for an inconsistent view, so it is not validated.
+    pub(crate) fn validate_later(
+        &self,
+        ranges: impl IntoIterator<Item = KeyRange>,
+        ts: Timestamp,
+        predicate: impl FnOnce() -> Option<Arc<dyn RowPredicate>>,
+    ) {
+        if let Some(log) = self
+            .statement
+            .unlocked_ranges
+            .as_ref()
+            .filter(|_| !self.skips_locked())
+        {
+            log.recorder(ReadRole::Phantoms, ts, predicate())
+                .record_ranges(ranges);
+        }
+    }
+
+    /// Returns whether the scan locks the entries of its preview without reading them again. SKIP LOCKED may do so,
+    /// because a row that has changed since then was locked at some time during the statement.
+    fn trusts_preview(&self) -> bool {
+        self.skips_locked() && !self.rt.env.store.has_range_locks()
     }
 
     fn gap_wait(&self) -> GapWait {

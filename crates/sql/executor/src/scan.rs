@@ -5,6 +5,7 @@ mod fetch_size;
 mod locked;
 mod nearest;
 mod operators;
+mod prefetch;
 mod search;
 
 use std::collections::VecDeque;
@@ -28,6 +29,7 @@ use ilmenite_plan::{AccessPath, BytesRange, EntryReader, TableScan};
 use ilmenite_table::RowExtender;
 pub(crate) use nearest::NearestExecutor;
 pub(crate) use operators::{BudgetedScan, TableExecutor};
+pub(crate) use prefetch::PREFETCHED_RANGES;
 pub(crate) use search::SearchExecutor;
 
 /// The initial number of rows that an index scan fetches per request. It starts small and grows to
@@ -57,6 +59,7 @@ pub(crate) struct TableAccess<'p> {
     /// The result of each of the scan's full-text searches, once they have run.
     searches: Vec<Arc<SearchResult>>,
     pub fetch_size: FetchSize,
+    prefetched: prefetch::Prefetched,
 }
 
 impl<'p> TableAccess<'p> {
@@ -79,6 +82,7 @@ impl<'p> TableAccess<'p> {
             outer_row: None,
             searches: Vec::new(),
             fetch_size: FetchSize::default(),
+            prefetched: Default::default(),
             scratch: Vec::new(),
             candidates: None,
             extension: scan.readers.extension.clone(),

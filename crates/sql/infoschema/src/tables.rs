@@ -177,12 +177,14 @@ impl TableSizeEstimate {
     }
 }
 
-/// Returns the estimated number of keys and bytes in a range, summed over its regions.
+/// Returns the estimated number of keys and bytes in a range.
 async fn measure(ctx: &SessionContext, range: (Vec<u8>, Vec<u8>)) -> Result<(u64, u64)> {
-    let regions = ctx.engine.store.regions(&KeyRange::new(range.0, range.1)).await?;
-    Ok(regions.iter().fold((0, 0), |(keys, bytes), region| {
-        (keys + region.approximate_keys, bytes + region.approximate_bytes)
-    }))
+    let size = ctx
+        .engine
+        .store
+        .approximate_size(&KeyRange::new(range.0, range.1))
+        .await?;
+    Ok((size.keys, size.bytes))
 }
 
 /// Returns the next AUTO_INCREMENT value, or `None` if the table has no such column.
@@ -203,16 +205,16 @@ fn changed_at(ctx: &SessionContext, table: &TableInfo) -> Datum {
 
 fn tables<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>> {
     async move {
-        let mut rows = Vec::new();
-        for table in table_entries(ctx, filter, "TABLE_SCHEMA", "TABLE_NAME") {
+        let row = |table: TableLike| async move {
             ctx.statement.check()?;
-            rows.push(match &table {
+            Ok(match &table {
                 TableLike::Stored(schema, info) => stored(ctx, filter, schema, info).await?,
                 TableLike::View(_, info) => view_row(ctx, &table, info),
                 TableLike::Virtual(_) => virtual_row(&table),
-            });
-        }
-        Ok(rows)
+            })
+        };
+        let tables = stream::iter(table_entries(ctx, filter, "TABLE_SCHEMA", "TABLE_NAME"));
+        tables.map(row).buffered(MEASURED_AT_ONCE).try_collect().await
     }
     .boxed()
 }

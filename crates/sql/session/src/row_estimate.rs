@@ -114,8 +114,7 @@ fn records(physical: TableId) -> KeyRange {
 }
 
 async fn stored_keys(store: &StoreRef, physical: TableId) -> Result<f64> {
-    let regions = store.regions(&records(physical)).await?;
-    Ok(regions.iter().map(|region| region.approximate_keys as f64).sum())
+    Ok(store.approximate_size(&records(physical)).await?.keys as f64)
 }
 
 #[derive(Clone, Default)]

@@ -1,8 +1,8 @@
 //! A cache of the row count estimates and column statistics that the planner uses for each table.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use ahash::AHashMap;
 use ilmenite_catalog::{TableId, TableInfo};
@@ -10,6 +10,7 @@ use ilmenite_error::Result;
 use ilmenite_stats::TableStatistics;
 use ilmenite_store::StoreRef;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use crate::modified_row_counts::ModifiedRowCounts;
 use crate::row_estimate::RowEstimate;
@@ -40,10 +41,15 @@ impl EstimateExpiry {
     }
 }
 
-/// The node's cache of table statistics, whose entries are reloaded from the store when they expire.
+/// The node's cache of table statistics, whose entries are reloaded from the store when they expire. On a remote store,
+/// one task loads a table for all sessions, and a table that is in use is reloaded in the background.
 pub struct TableStatsCache {
     written_rows: Arc<ModifiedRowCounts>,
     tables: Mutex<AHashMap<TableId, Entry>>,
+    /// The number of calls of `forget`.
+    forgotten: AtomicU64,
+    /// The turns of the tables that are being loaded.
+    loading: Mutex<AHashMap<TableId, Weak<tokio::sync::Mutex<()>>>>,
 }
 
 struct Entry {
@@ -81,6 +87,8 @@ impl std::fmt::Debug for TableStatsCache {
 const AGE: Duration = Duration::from_secs(10);
 /// The lifetime of a small table's row count. It is short because a new table can grow quickly.
 const AGE_SMALL: Duration = Duration::from_millis(500);
+/// The number of lifetimes for which an entry is used while it is reloaded in the background.
+const STALE_LIFETIMES: u32 = 3;
 const SMALL_ROWS: f64 = 10_000.0;
 /// The maximum number of cached tables. The whole cache is cleared when it is full.
 const MAX_TABLES: usize = 10_000;
@@ -97,28 +105,67 @@ impl TableStatsCache {
         TableStatsCache {
             written_rows,
             tables: Mutex::default(),
+            forgotten: AtomicU64::new(0),
+            loading: Mutex::default(),
         }
     }
 
-    pub async fn get(&self, store: &StoreRef, table: &TableInfo) -> Result<CachedTableStats> {
-        let now = Instant::now();
-        let mut read = None;
-        let (info, table, version) = (table, table.id, table.update_ts);
-        if let Some(entry) = self.tables.lock().get(&table)
-            && entry.version == version
-        {
-            let has_changed = entry
-                .known
-                .expiry
-                .as_ref()
-                .is_some_and(EstimateExpiry::has_passed);
-            if !has_changed && now.duration_since(entry.counted) < entry.age() {
-                return Ok(entry.known.clone());
-            }
-            if now.duration_since(entry.read) < AGE {
-                read = Some((entry.known.statistics.clone(), entry.read));
-            }
+    pub async fn get(self: &Arc<Self>, store: &StoreRef, table: &TableInfo) -> Result<CachedTableStats> {
+        if let Some(known) = self.cached(table, 1) {
+            return Ok(known);
         }
+        if store.exclusive() {
+            return self.load(store, table).await;
+        }
+        let turn = self.turn_of(table.id);
+        let Some(stale) = self.cached(table, STALE_LIFETIMES) else {
+            let _turn = turn.lock().await;
+            return match self.cached(table, 1) {
+                Some(known) => Ok(known),
+                None => self.load(store, table).await,
+            };
+        };
+        if let Ok(turn) = turn.try_lock_owned() {
+            let (cache, store, table) = (self.clone(), store.clone(), table.clone());
+            tokio::spawn(async move {
+                if let Err(error) = cache.load(&store, &table).await {
+                    tracing::debug!(table = table.id, %error, "cannot reload a table's statistics");
+                }
+                drop(turn);
+            });
+        }
+        Ok(stale)
+    }
+
+    /// Returns the table's entry, unless it is older than this many lifetimes or the table has changed too much.
+    fn cached(&self, table: &TableInfo, lifetimes: u32) -> Option<CachedTableStats> {
+        let tables = self.tables.lock();
+        let entry = tables
+            .get(&table.id)
+            .filter(|entry| entry.version == table.update_ts)?;
+        let has_changed = entry
+            .known
+            .expiry
+            .as_ref()
+            .is_some_and(EstimateExpiry::has_passed);
+        (!has_changed && entry.counted.elapsed() < entry.age() * lifetimes).then(|| entry.known.clone())
+    }
+
+    fn turn_of(&self, table: TableId) -> Arc<tokio::sync::Mutex<()>> {
+        let mut loading = self.loading.lock();
+        loading.retain(|_, turn| turn.strong_count() > 0);
+        let turn = loading.get(&table).and_then(Weak::upgrade).unwrap_or_default();
+        loading.insert(table, Arc::downgrade(&turn));
+        turn
+    }
+
+    async fn load(&self, store: &StoreRef, info: &TableInfo) -> Result<CachedTableStats> {
+        let (now, table, version) = (Instant::now(), info.id, info.update_ts);
+        let forgotten = self.forgotten.load(Ordering::SeqCst);
+        let read = self.tables.lock().get(&table).and_then(|entry| {
+            (entry.version == version && now - entry.read < AGE)
+                .then(|| (entry.known.statistics.clone(), entry.read))
+        });
         let (statistics, read) = match read {
             Some(read) => read,
             None => {
@@ -151,7 +198,7 @@ impl TableStatsCache {
         let entry = Entry {
             known: known.clone(),
             version,
-            counted: now,
+            counted: Instant::now(),
             took: counting.elapsed(),
             read,
         };
@@ -159,12 +206,16 @@ impl TableStatsCache {
         if tables.len() >= MAX_TABLES {
             tables.clear();
         }
-        tables.insert(table, entry);
+        // Otherwise the statistics may have changed while they were loaded.
+        if forgotten == self.forgotten.load(Ordering::SeqCst) {
+            tables.insert(table, entry);
+        }
         Ok(known)
     }
 
     /// Invalidates a table's entry and cached plans after its statistics have changed.
     pub fn forget(&self, table: TableId) {
+        self.forgotten.fetch_add(1, Ordering::SeqCst);
         let entry = self.tables.lock().remove(&table);
         if let Some(expiry) = entry.and_then(|entry| entry.known.expiry) {
             expiry.force();

@@ -3,7 +3,7 @@
 //!
 //! No engine-specific type appears here, so callers use the embedded engine and TiKV in the same way.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster_version::{StandbyReports, StoreVersions};
 use crate::{
-    ChangeFeed, ChangeFeedRequest, Coprocessor, Error, FallibleIter, KvBatch, LockRequest, LockedKeys,
-    PendingIngests, RangeLockRequest, RangeRead, Result, SpillSupport,
+    ChangeFeed, ChangeFeedRequest, Coprocessor, Error, FallibleIter, KvBatch, LockKind, LockRequest,
+    LockedKeys, PendingIngests, RangeLockRequest, RangeRead, Result, SpillSupport,
 };
 
 /// The space beyond [`Store::max_row_bytes`] that is reserved for the values which a row retains for an undo.
@@ -148,6 +148,22 @@ pub struct Region {
     /// The estimated stored size, including all MVCC versions.
     pub approximate_bytes: u64,
     pub approximate_keys: u64,
+}
+
+/// The estimated size of a key range, including all MVCC versions.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct RangeSize {
+    pub keys: u64,
+    pub bytes: u64,
+}
+
+impl RangeSize {
+    pub fn of(regions: &[Region]) -> RangeSize {
+        RangeSize {
+            keys: regions.iter().map(|region| region.approximate_keys).sum(),
+            bytes: regions.iter().map(|region| region.approximate_bytes).sum(),
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -510,6 +526,18 @@ pub trait Store: Send + Sync + 'static {
         Err(Error::Bug("this store does not support locking scans".into()))
     }
 
+    /// Returns, in order, those `keys` on which another transaction has a lock that conflicts with
+    /// `kind`, or that no longer have the value which the caller has read, if it gives one. This only saves a caller
+    /// that skips such keys from trying each, so an engine may omit any.
+    async fn contended_keys(
+        &self,
+        _start_ts: Timestamp,
+        _keys: &BTreeMap<Bytes, Option<Bytes>>,
+        _kind: LockKind,
+    ) -> Result<Vec<Bytes>> {
+        Ok(Vec::new())
+    }
+
     /// Returns whether the engine honours `RangeLockRequest::acquire`.
     fn has_range_locks(&self) -> bool {
         false
@@ -563,6 +591,11 @@ pub trait Store: Send + Sync + 'static {
 
     /// Returns the contiguous regions that cover `range`, in key order. There is always at least one.
     async fn regions(&self, range: &KeyRange) -> Result<Vec<Region>>;
+
+    /// Returns the estimated size of `range`, which may be outdated. The cost does not grow with the range.
+    async fn approximate_size(&self, range: &KeyRange) -> Result<RangeSize> {
+        Ok(RangeSize::of(&self.regions(range).await?))
+    }
 
     /// Returns the first `limit` of the regions that cover `range`, so that a caller can go through a large
     /// range in pages. The next page starts at the end of the last region.

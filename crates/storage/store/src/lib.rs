@@ -61,6 +61,6 @@ pub use spill::{
 };
 pub use standby::{StandbyState, StandbyStatus, StoreGroup, Switchover};
 pub use txn::{
-    CommitOptions, Locker, ReadMark, Savepoint, SuspendedStatement, Transaction, TxnMode, run_txn,
+    CommitOptions, LockBatch, Locker, ReadMark, Savepoint, SuspendedStatement, Transaction, TxnMode, run_txn,
 };
 pub use validation::{RangeRead, RowPredicate, SnapshotSource, validate_reads};

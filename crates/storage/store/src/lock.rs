@@ -39,6 +39,9 @@ pub struct LockRequest {
     /// Whether to keep the locks after a `WriteConflict`, if the engine supports it. This prevents a retrying
     /// statement from being starved by transactions that lock fewer keys.
     pub keep_on_conflict: bool,
+    /// Whether the caller goes on to other keys if these are locked. `Store::contended_keys` may then report the keys
+    /// while the request is still in progress.
+    pub skips_locked: bool,
     pub deadlock_cost: DeadlockCost,
 }
 

@@ -2,6 +2,8 @@
 //! outgrows its buffer moves its writes into the store (`staging`) or to the node's disk (`spilling`),
 //! depending on the engine.
 
+mod held_values;
+mod lock_batch;
 mod locker;
 mod locking;
 mod merged_scan;
@@ -31,6 +33,7 @@ use snapshot_corrections::SnapshotCorrections;
 use spilling::SpillState;
 use staging::{ROOM_BYTES, StagingState};
 
+pub use lock_batch::LockBatch;
 pub use locker::Locker;
 pub use nesting::{ReadMark, SuspendedStatement};
 

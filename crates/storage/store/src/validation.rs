@@ -39,7 +39,7 @@ use crate::{Error, KeyRange, Result, Scan, ScanOptions, Store, Timestamp};
 /// The maximum number of single keys that are compared with one request.
 const KEYS_PER_REQUEST: usize = 1024;
 /// The maximum number of comparisons that run concurrently.
-const CONCURRENCY: usize = 16;
+const CONCURRENCY: usize = 128;
 
 /// Describes which rows of a range matter to a read, and which of their columns. An implementation returns
 /// `true` if it cannot decide.

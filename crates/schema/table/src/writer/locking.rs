@@ -9,7 +9,7 @@ use ilmenite_store::{Check, Error as StoreError, LockKind, LockedKeys, Timestamp
 use super::TableWriter;
 use super::foreign_key::ForeignKeySide;
 use crate::batch::{BatchEntry, EncodedRowBatch};
-use crate::change::{DuplicateHandling, RowChange, WriteOptions};
+use crate::change::{DuplicateHandling, OldRow, RowChange, RowOutcome, WriteOptions};
 use crate::error::{Error, Result};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -157,6 +157,46 @@ impl TableWriter {
         Ok(Some(
             read_current(txn, keys, options, locks).await?.merged_with(read),
         ))
+    }
+
+    /// Reserves, during a lock batch, the locks for changing the existing rows in `outcomes`, and with `deletes` for
+    /// deleting them.
+    pub async fn reserve_duplicates(
+        &self,
+        txn: &Transaction,
+        outcomes: &[RowOutcome],
+        deletes: bool,
+        options: WriteOptions<'_>,
+    ) -> Result<()> {
+        let rows = Vec::from_iter(outcomes.iter().filter_map(|outcome| match outcome {
+            RowOutcome::Duplicate { existing, .. } => Some(existing),
+            _ => None,
+        }));
+        let keys = rows.iter().map(|row| row.key().into()).collect();
+        let Some(stored) = txn.locker().reserve(keys).await?.filter(|_| deletes) else {
+            return Ok(());
+        };
+        let deletions = Vec::from_iter(rows.iter().zip(&stored).map(|(row, stored)| RowChange {
+            old: Some(OldRow {
+                table: row.table,
+                handle: &row.handle,
+                stored: stored.as_ref(),
+            }),
+            new: None,
+        }));
+        let encode = |partitions| self.encode(&deletions, &stored, &partitions, options, None);
+        // The error of a row is reported when the statement reaches that row.
+        if let Ok(encoded) = self.route_rows(&deletions, options).and_then(encode) {
+            let keys = sorted_keys(self.needed_keys(&encoded, txn.mode()).iter());
+            txn.locker().reserve(keys).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether a statement that replaces or updates duplicates should do so in lock batches. Their spare locks
+    /// could leave Lock records, which must not meet a job's ingest.
+    pub fn batches_locks(&self, txn: &Transaction) -> bool {
+        txn.mode() == TxnMode::Pessimistic && !txn.store().has_range_locks() && !self.may_have_backfill
     }
 
     /// Adjusts the locks of a batch in which some rows were refused. Of the keys that a refused row would

@@ -166,13 +166,31 @@ impl<'a> Inserter<'a> {
     /// Writes the waiting rows, and then reports any error in `computed`.
     pub(crate) async fn flush(&mut self, cx: &mut DmlContext<'_>, computed: Result<()>) -> Result<()> {
         if let Some(mut batch) = self.batch.close(&computed, self.target.write.eval) {
-            let written = self.write(cx, &mut batch.rows).await;
+            let batches_locks = self.target.write.changes_duplicates
+                && !cx.runs_programs()
+                && self.target.table.writer.batches_locks(&*cx.txn.lock()?);
+            let written = match batches_locks {
+                true => Box::pin(self.write_in_lock_batch(cx, &mut batch.rows)).await,
+                false => self.write(cx, &mut batch.rows).await,
+            };
             // As in MySQL, the rows before a failed one advance the counter.
             written.and(self.ids.publish(&self.target.table).await)?;
             batch.finish();
         }
         computed?;
         cx.end_batch(self.summary.records).await
+    }
+
+    async fn write_in_lock_batch(
+        &mut self,
+        cx: &mut DmlContext<'_>,
+        rows: &mut [BatchedRow<NewRow>],
+    ) -> Result<()> {
+        let batch = cx.txn.lock()?.begin_lock_batch().await?;
+        let written = self.write(cx, rows).await;
+        let wait = written.is_ok().then_some(self.target.write.options().wait);
+        let ended = cx.txn.lock()?.end_lock_batch(batch, wait).await;
+        written.and(ended.map_err(Error::from))
     }
 
     async fn write(&mut self, cx: &mut DmlContext<'_>, mut rows: &mut [BatchedRow<NewRow>]) -> Result<()> {
@@ -282,6 +300,16 @@ impl<'a> Inserter<'a> {
                 Some(error) if error.class() != ErrorClass::User => return Err(error),
                 None if self.is_as_predicted(rows, written.outcomes.as_slice()) => return Ok(Some(written)),
                 _ => cx.txn.lock()?.rollback_to(savepoint),
+            }
+            if cx.txn.lock()?.locker().is_in_batch() {
+                let (writer, deletes) = (
+                    &self.target.table.writer,
+                    matches!(self.action, DuplicateKeyAction::Replace),
+                );
+                let (txn, options) = (cx.txn.lock()?, self.target.write.options_utc());
+                writer
+                    .reserve_duplicates(&txn, written.outcomes.as_slice(), deletes, options)
+                    .await?;
             }
             for (batched, outcome) in rows.iter_mut().zip(written.outcomes) {
                 batched.row.is_predicted_skipped = outcome != RowOutcome::Written;

@@ -14,7 +14,7 @@ use crate::build::build;
 use crate::profile::{OperatorCounters, operator_of};
 use crate::result::Row;
 use crate::runtime::{BATCH_ROWS, BatchLimit, Executor, Runtime};
-use crate::scan::{MAX_FETCH, TableAccess, TableScanCursor};
+use crate::scan::{MAX_FETCH, PREFETCHED_RANGES, TableAccess, TableScanCursor};
 
 /// The size of the first batch of left rows when the query has a small LIMIT.
 const FIRST_ROWS: usize = 32;
@@ -37,6 +37,8 @@ pub(super) struct IndexJoin<'p> {
     /// The number of output rows after which a batch is returned.
     enough: usize,
     points: Option<PointLookups>,
+    /// The number of rows in `taken` that the last prefetch covers.
+    prefetched_rows: usize,
 }
 
 /// The point lookups for the rows in `IndexJoin::taken`.
@@ -155,6 +157,7 @@ impl<'p> IndexJoin<'p> {
             taken: Vec::new().into_iter(),
             current: None,
             points: None,
+            prefetched_rows: 0,
             enough: if join.returns_rows_early { 1 } else { BATCH_ROWS },
         })
     }
@@ -181,6 +184,41 @@ impl<'p> IndexJoin<'p> {
         }
         counted.iter().for_each(|counted| counted.begin(self.taken.len()));
         Ok(Some(points))
+    }
+
+    /// Returns whether the first table of the right side may be read ahead. Its locks must neither depend on the left
+    /// row nor be released, and the join must not wait for another table while it holds them.
+    fn may_prefetch(&self, rt: &Runtime<'_>) -> bool {
+        let [access] = &self.steps[0].ways[..] else {
+            return false;
+        };
+        access.may_prefetch(rt)
+            && rt.scan_lock(access.scan).is_none_or(|lock| {
+                lock.statement.rules.is_repeatable
+                    && access.scan.index_filter.is_empty()
+                    && self.steps.len() == 1
+            })
+    }
+
+    /// Prefetches the ranges of the next left rows. Returns the number of rows until the next attempt, which includes
+    /// the row at which this one has stopped.
+    async fn prefetch(&mut self, rt: &Runtime<'_>) -> Result<usize> {
+        let (access, warnings) = (&mut self.steps[0].ways[0], rt.eval.warnings.mark());
+        let (mut ranges, mut ends) = (Vec::new(), Vec::new());
+        for row in self.taken.as_slice() {
+            // The row's own lookup reports any error and warning.
+            match access.ranges(row, &rt.eval) {
+                Ok(more) if ranges.len() + more.len() <= PREFETCHED_RANGES => ranges.extend(more),
+                _ => break,
+            }
+            ends.push(ranges.len());
+        }
+        rt.eval.warnings.back_to(&warnings);
+        if ranges.is_empty() {
+            return Ok(ends.len().max(1));
+        }
+        let count = access.prefetch(&ranges, rt).await?;
+        Ok(ends.len().min(ends.partition_point(|end| *end <= count) + 1))
     }
 
     /// Joins as many of the remaining point lookups as one request to the store returns.
@@ -286,7 +324,10 @@ impl Executor for IndexJoin<'_> {
                 self.join_points(points, rt, out).await?;
             } else if self.current.is_some() {
                 self.resume(rt, out).await?;
+            } else if self.taken.len() > 0 && self.prefetched_rows == 0 && self.may_prefetch(rt) {
+                self.prefetched_rows = Box::pin(self.prefetch(rt)).await?;
             } else if let Some(left) = self.taken.next() {
+                self.prefetched_rows = self.prefetched_rows.saturating_sub(1);
                 self.steps[0].begin(vec![left.clone()]);
                 self.current = Some((left, false));
             } else if !out.is_empty() {

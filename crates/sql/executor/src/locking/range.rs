@@ -8,27 +8,32 @@
 //! None of these waits. A conflict shortens the span, and the cursor waits only if the conflict is at its very
 //! start (`resolve_conflict`). It therefore holds no lock beyond the awaited key, like InnoDB's row-by-row scan.
 //! The preview only affects the size of the steps, so it may be stale.
+//!
+//! On a remote store, SKIP LOCKED omits steps 2 and 3, and drops all locked entries from the preview after a conflict.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use ilmenite_error::{Error, Result};
-use ilmenite_store::{KeyRange, KvBatch, ReadRole, RowPredicate, Scan, ScanOptions, Timestamp};
+use ilmenite_store::{KeyRange, KvBatch, RowPredicate, Scan, ScanOptions, Timestamp};
 use ilmenite_table::is_record_key;
 
 use super::ScanLock;
 use crate::runtime::{BATCH_ROWS, ReadView};
 use crate::scan::{FetchSize, first_pairs};
+use crate::statement::StatementContext;
 
 /// The size at which the preview stops reading ahead.
 const PREVIEW_BYTES: usize = 256 << 10;
 /// The factor by which a preview for a LIMIT grows when it turns out to be too short.
 const PREVIEW_GROWTH: usize = 8;
+/// The number of entries that a trusted preview reads in addition, because they may be locked.
+const SKIPPED_ENTRIES: usize = 128;
 
 /// A row or an index entry.
-#[derive(Default)]
+#[derive(Default, Clone)]
 pub(crate) struct Entry {
     pub key: Bytes,
     pub value: Bytes,
@@ -65,6 +70,8 @@ pub(crate) struct LockingCursor {
     /// The scan that continues the preview, and the number of entries that its limit still allows.
     source: Option<(Box<dyn Scan>, usize)>,
     preview_limit: usize,
+    /// The timestamp of `source`.
+    preview_ts: Timestamp,
     /// The most entries in the next step. It shrinks after a conflict, because more are likely to follow.
     max_step: usize,
     /// Limits a step whose index entries are locked with their rows.
@@ -82,6 +89,7 @@ impl LockingCursor {
             preview: VecDeque::new(),
             source: None,
             preview_limit: 0,
+            preview_ts: Timestamp::ZERO,
             max_step: BATCH_ROWS,
             fetch_size: FetchSize::default(),
             is_preview_complete: false,
@@ -98,8 +106,8 @@ impl LockingCursor {
         wanted: usize,
     ) -> BoxFuture<'f, Result<Option<LockedEntries>>> {
         Box::pin(async move {
+            lock.rt.env.statement.turn().await?;
             while !self.rest.is_empty() {
-                lock.rt.env.statement.turn().await?;
                 if self.preview.is_empty() {
                     self.fill_preview(lock, rules, wanted).await?;
                 }
@@ -110,12 +118,14 @@ impl LockingCursor {
                 }
                 match self.step(lock, rules, wanted).await? {
                     Ok(locked) => {
-                        record_size(&locked.0, &self.fetch_size, lock);
+                        record_size(locked.0.iter(), &self.fetch_size, lock.rt.env.statement);
                         self.max_step = BATCH_ROWS.min(4 * self.max_step);
                         return Ok(Some(locked));
                     }
                     Err(conflict) => {
                         self.max_step = 1;
+                        // Yielding afterwards would let other scans choose the same free entry.
+                        lock.rt.env.statement.turn().await?;
                         self.resolve_conflict(conflict, lock, rules).await?;
                     }
                 }
@@ -156,10 +166,16 @@ impl LockingCursor {
         rules: &mut dyn EntryRules,
         wanted: usize,
     ) -> Result<()> {
-        let ts = lock.statement.recent_ts();
-        let view = ReadView { ts, ..lock.rt.view };
+        let view = ReadView {
+            ts: lock.statement.recent_ts(),
+            ..lock.rt.view
+        };
         if self.source.is_none() && !self.is_preview_complete {
-            self.preview_limit = wanted.max(self.preview_limit.saturating_mul(PREVIEW_GROWTH));
+            let spare = if lock.trusts_preview() { SKIPPED_ENTRIES } else { 0 };
+            self.preview_ts = view.ts;
+            self.preview_limit = wanted
+                .saturating_add(spare)
+                .max(self.preview_limit.saturating_mul(PREVIEW_GROWTH));
             let options = ScanOptions {
                 reverse: self.reverse,
                 limit: self.preview_limit,
@@ -176,7 +192,7 @@ impl LockingCursor {
             self.is_preview_complete = !scan.next_batch(&mut batch).await?;
             if !self.is_preview_complete {
                 (*remaining, bytes) = (remaining.saturating_sub(batch.len()), bytes + batch.bytes());
-                append_entries(batch, &mut entries, lock, rules)?;
+                append_entries(batch, &mut entries, |entry| rules.examine(entry, lock))?;
             }
             if self.is_preview_complete || *remaining == 0 {
                 self.source = None;
@@ -280,19 +296,26 @@ impl LockingCursor {
             Ok(locked) => locked,
             Err(conflict) => return Ok(Err(conflict)),
         };
-        let (view, limit) = (lock.latest().await?, count.max(wanted.min(2 * BATCH_ROWS)));
-        let options = ScanOptions {
-            reverse: self.reverse,
-            limit,
-            ..ScanOptions::default()
-        };
-        let (mut scan, mut batch, mut entries) =
-            (view.scan(span.clone(), options)?, KvBatch::new(), Vec::new());
-        while scan.next_batch(&mut batch).await? {
-            append_entries(std::mem::take(&mut batch), &mut entries, lock, rules)?;
+        let (mut ts, mut limit, mut entries) = (self.preview_ts, usize::MAX, Vec::new());
+        if lock.trusts_preview() {
+            entries.extend(self.preview.range(..count).cloned());
+        } else {
+            let view = lock.latest().await?;
+            (ts, limit) = (view.ts, count.max(wanted.min(2 * BATCH_ROWS)));
+            let options = ScanOptions {
+                reverse: self.reverse,
+                limit,
+                ..ScanOptions::default()
+            };
+            let (mut scan, mut batch) = (view.scan(span.clone(), options)?, KvBatch::new());
+            while scan.next_batch(&mut batch).await? {
+                append_entries(std::mem::take(&mut batch), &mut entries, |entry| {
+                    rules.examine(entry, lock)
+                })?;
+            }
         }
         let read = entries.len();
-        let mut acquired = match self.lock_entries(&mut entries, lock, view.ts).await? {
+        let mut acquired = match self.lock_entries(&mut entries, lock, ts).await? {
             Ok(acquired) => acquired,
             Err(conflict) => return Ok(Err(conflict)),
         };
@@ -300,16 +323,7 @@ impl LockingCursor {
             span = self.span_through(&last.key);
         }
         self.advance_past(&span);
-        // SKIP LOCKED asks for an inconsistent view, so it is not validated.
-        if let Some(log) = lock
-            .statement
-            .unlocked_ranges
-            .as_ref()
-            .filter(|_| !lock.skips_locked())
-        {
-            log.recorder(ReadRole::Phantoms, view.ts, rules.predicate(lock))
-                .record_ranges([span]);
-        }
+        lock.validate_later([span], ts, || rules.predicate(lock));
         let is_used = |key: &mut Bytes| {
             entries
                 .iter()
@@ -357,6 +371,10 @@ impl LockingCursor {
         lock: &ScanLock<'_>,
         rules: &mut dyn EntryRules,
     ) -> Result<()> {
+        if lock.trusts_preview() {
+            self.advance_past(&self.span_through(&entry));
+            return self.drop_locked_entries(lock).await;
+        }
         // Only an index entry may be held while its row is awaited, because that is InnoDB's lock order.
         let others: Vec<Bytes> = self.awaited.extract_if(.., |held| *held != entry).collect();
         lock.unlock(&others).await?;
@@ -376,13 +394,49 @@ impl LockingCursor {
         self.advance_past(&self.span_through(&entry));
         lock.unlock(&std::mem::take(&mut self.awaited)).await
     }
+
+    /// Drops the entries that other transactions have locked or changed from the preview.
+    async fn drop_locked_entries(&mut self, lock: &ScanLock<'_>) -> Result<()> {
+        let Some(last) = self.preview.back() else {
+            return Ok(());
+        };
+        let span = self.span_through(&last.key);
+        let entries = Vec::from_iter(self.preview.iter().map(|entry| entry.key.clone()));
+        let mut keys = BTreeMap::new();
+        for entry in &self.preview {
+            // The store does not have the values of the transaction's own writes.
+            let value = (!lock.locker().has_staged_writes()).then(|| entry.value.clone());
+            keys.insert(entry.key.clone(), value);
+            keys.extend(entry.row_key.clone().map(|key| (key, None)));
+        }
+        let own = lock.rt.view.inspect(|txn| txn.own_values(&entries)).transpose()?;
+        keys.extend(
+            own.into_iter()
+                .flatten()
+                .map(|(at, _)| (entries[at].clone(), None)),
+        );
+        let start_ts = lock.locker().start_ts();
+        let locked = lock
+            .rt
+            .env
+            .store
+            .contended_keys(start_ts, &keys, lock.kind)
+            .await?;
+        let is_free = |key: &Bytes| locked.binary_search(key).is_err();
+        self.preview
+            .retain(|entry| entry.row_key.iter().chain([&entry.key]).all(is_free));
+        if self.preview.is_empty() {
+            self.advance_past(&span);
+        }
+        Ok(())
+    }
 }
 
-fn append_entries(
+/// Appends the pairs of the batch as entries, after passing each to `examine`.
+pub(crate) fn append_entries(
     batch: KvBatch,
     entries: &mut Vec<Entry>,
-    lock: &ScanLock<'_>,
-    rules: &mut dyn EntryRules,
+    mut examine: impl FnMut(&mut Entry) -> Result<()>,
 ) -> Result<()> {
     // The keys get a buffer of their own, so that their locks do not keep the values in memory.
     let mut keys = Vec::with_capacity(batch.iter().map(|(key, _)| key.len()).sum());
@@ -394,7 +448,7 @@ fn append_entries(
             value: data.slice(mid as usize..end as usize),
             ..Entry::default()
         };
-        rules.examine(&mut entry, lock)?;
+        examine(&mut entry)?;
         entries.push(entry);
     }
     Ok(())
@@ -430,10 +484,14 @@ async fn predict_filter(
     Ok(())
 }
 
-/// Records the size of locked entries and their rows.
-pub(crate) fn record_size(entries: &[Entry], size: &FetchSize, lock: &ScanLock<'_>) {
+/// Records the size of entries and their rows.
+pub(crate) fn record_size<'e>(
+    entries: impl Iterator<Item = &'e Entry>,
+    size: &FetchSize,
+    statement: &StatementContext,
+) {
     let bytes = |entry: &Entry| entry.value.len() + entry.row.as_ref().map_or(0, Bytes::len);
-    let (bytes, statement) = (entries.iter().map(bytes).sum(), lock.rt.env.statement);
+    let (count, bytes) = entries.fold((0, 0), |(count, sum), entry| (count + 1, sum + bytes(entry)));
     statement.count_bytes_read(bytes);
-    size.record(entries.len(), bytes, statement);
+    size.record(count, bytes, statement);
 }

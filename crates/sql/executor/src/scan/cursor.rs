@@ -243,6 +243,42 @@ impl TableScanCursor {
         true
     }
 
+    fn is_between_ranges(&self) -> bool {
+        let is_reading = self.open.is_some() || self.locking.is_some();
+        !is_reading && !self.ranges.is_empty() && self.pending.is_empty() && self.unfetched.is_empty()
+    }
+
+    /// Appends the rows of the leading ranges that are or can be prefetched, and returns whether there is such a range.
+    /// A join prefetches for all of its cursors.
+    async fn step_prefetched(
+        &mut self,
+        access: &mut TableAccess<'_>,
+        rt: &Runtime<'_>,
+        out: &mut Vec<Row>,
+    ) -> Result<bool> {
+        // A single range is worth it only if that saves the preview of a locking scan.
+        let is_worthwhile =
+            rt.scan_lock(access.scan).is_some() || (self.ranges.len() > 1 && self.small_batches.is_none());
+        if self.left.is_none() && is_worthwhile {
+            access.prefetch(self.ranges.make_contiguous(), rt).await?;
+        }
+        let (mut entries, before) = (Vec::new(), self.ranges.len());
+        while let Some(found) = self.ranges.front().and_then(|range| access.prefetched.get(range)) {
+            entries.extend_from_slice(found);
+            self.ranges.pop_front();
+        }
+        let (acquired, left) = (
+            std::mem::take(&mut access.prefetched.acquired),
+            self.left.as_deref(),
+        );
+        if left.is_none() {
+            access.prefetched.clear();
+        }
+        rt.env.statement.count_rows_scanned(access.scan, entries.len());
+        access.emit(&mut entries, acquired, &|_| left, rt, out).await?;
+        Ok(self.ranges.len() < before)
+    }
+
     /// Replaces the contents of `out` with the next non-empty batch. Returns `false` at the end.
     pub(crate) async fn next(
         &mut self,
@@ -280,6 +316,12 @@ impl TableScanCursor {
                 );
                 let processed = access.get_rows(keys, lefts.as_deref(), rt, out, None).await?;
                 self.unfetched.drain(..processed);
+                continue;
+            }
+            if self.is_between_ranges()
+                && access.may_prefetch(rt)
+                && Box::pin(self.step_prefetched(access, rt, out)).await?
+            {
                 continue;
             }
             if let Some(lock) = lock {

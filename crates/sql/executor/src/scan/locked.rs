@@ -12,16 +12,18 @@ use super::{TableAccess, TableScanCursor};
 use crate::locking::{Entry, EntryRules, LockingCursor, ScanLock, record_size};
 use crate::read_tracking::ScanPredicate;
 use crate::result::Row;
-use crate::runtime::{detach, holds_now};
+use crate::runtime::{Runtime, detach, holds_now};
 
 impl EntryRules for TableAccess<'_> {
     fn examine(&mut self, entry: &mut Entry, lock: &ScanLock<'_>) -> Result<()> {
         let (Some(reader), eval) = (self.entries(), &lock.rt.eval) else {
             return Ok(());
         };
-        entry.is_rejected = !reader.is_read(&entry.key, &entry.value)?;
         // As in MySQL, only a query uses index condition pushdown to avoid locking a row.
-        if !entry.is_rejected && !self.scan.index_filter.is_empty() && self.scan.raw_slot.is_none() {
+        if !self.scan.index_filter.is_empty()
+            && self.scan.raw_slot.is_none()
+            && reader.is_read(&entry.key, &entry.value)?
+        {
             let left = self.outer_row.take();
             let (row, _) =
                 self.read_entry(reader, left.as_deref(), &entry.key, &entry.value, &eval.time_zone)?;
@@ -31,10 +33,7 @@ impl EntryRules for TableAccess<'_> {
             eval.warnings.back_to(&warnings);
             self.outer_row = left;
         }
-        if !entry.is_rejected && (!self.covering() || lock.kind == LockKind::Exclusive) {
-            entry.row_key = Some(reader.row_key(&entry.key, &entry.value)?.into());
-        }
-        Ok(())
+        self.find_row_key(entry, !self.covering() || lock.kind == LockKind::Exclusive)
     }
 
     fn predicate(&mut self, lock: &ScanLock<'_>) -> Option<Arc<dyn RowPredicate>> {
@@ -74,6 +73,17 @@ async fn check_searched(ranges: Vec<KeyRange>, lock: &ScanLock<'_>) -> Result<()
 }
 
 impl TableAccess<'_> {
+    /// Rejects an index entry that the scan does not read. Otherwise sets its `row_key` if the scan `needs_row`.
+    pub(super) fn find_row_key(&self, entry: &mut Entry, needs_row: bool) -> Result<()> {
+        if let Some(reader) = self.entries() {
+            entry.is_rejected |= !reader.is_read(&entry.key, &entry.value)?;
+            if needs_row && !entry.is_rejected {
+                entry.row_key = Some(reader.row_key(&entry.key, &entry.value)?.into());
+            }
+        }
+        Ok(())
+    }
+
     /// Locks the words that the scan's searches have read, so that no matching row can appear.
     pub(super) async fn lock_searched_words(&self, lock: &ScanLock<'_>) -> Result<()> {
         let ranges: Vec<KeyRange> = self
@@ -134,12 +144,12 @@ impl TableAccess<'_> {
                 }
                 lock.unlock(&skipped).await?;
             }
-            record_size(&entries, &self.fetch_size, &lock);
+            record_size(entries.iter(), &self.fetch_size, lock.rt.env.statement);
             self.emit(
                 &mut entries,
                 locked.acquired,
                 &|at| lefts.map(|lefts| lefts[at]),
-                &lock,
+                lock.rt,
                 out,
             )
             .await?;
@@ -152,16 +162,16 @@ impl TableAccess<'_> {
 
     /// Appends the rows of the entries that pass the filters to `out`, and marks the others as rejected. Under
     /// READ COMMITTED, it releases the `acquired` locks of the rejected entries.
-    async fn emit<'l>(
+    pub(super) async fn emit<'l>(
         &mut self,
         entries: &mut [Entry],
         mut acquired: Vec<Bytes>,
         left_of: &(dyn Fn(usize) -> Option<&'l [Datum]> + Sync),
-        lock: &ScanLock<'_>,
+        rt: &Runtime<'_>,
         out: &mut Vec<Row>,
     ) -> Result<()> {
-        let (rt, zone, first) = (lock.rt, &lock.rt.eval.time_zone, out.len());
-        if self.scan.fulltext.is_some() {
+        let (lock, zone, first) = (rt.scan_lock(self.scan), &rt.eval.time_zone, out.len());
+        if let Some(lock) = lock.as_ref().filter(|_| self.scan.fulltext.is_some()) {
             let rows = entries.iter().filter(|entry| !entry.is_rejected);
             let rows = rows.map(|entry| KeyRange::point(&entry.row_key.as_ref().unwrap_or(&entry.key)[..]));
             Box::pin(check_searched(rows.collect(), lock)).await?;
@@ -191,7 +201,7 @@ impl TableAccess<'_> {
         if kept * 8 < entries.len() {
             out[first..].iter_mut().for_each(|row| detach(row));
         }
-        if kept < entries.len() && !lock.keeps_rejected() {
+        if let Some(lock) = lock.filter(|lock| kept < entries.len() && !lock.keeps_rejected()) {
             let mut needed = ahash::AHashSet::new();
             for entry in entries.iter().filter(|entry| !entry.is_rejected) {
                 needed.extend(entry.row_key.iter().chain([&entry.key]));
@@ -247,7 +257,9 @@ impl TableScanCursor {
                 }
             }
             let left = self.left.as_deref();
-            access.emit(&mut entries, acquired, &|_| left, &lock, out).await?;
+            access
+                .emit(&mut entries, acquired, &|_| left, lock.rt, out)
+                .await?;
             if access.scan.limit_per_range.is_some() {
                 *remaining = remaining.saturating_sub(out.len());
             }

@@ -135,9 +135,8 @@ async fn by_scan(
     };
     // Check the table's current size in the store, because the table may have grown since the plan was made.
     let (start, end) = ilmenite_codec::record_range(scan.table.id);
-    let regions = rt.view.store.regions(&KeyRange::new(start, end)).await?;
-    let stored: u64 = regions.iter().map(|region| region.approximate_keys).sum();
-    let bytes: u64 = regions.iter().map(|region| region.approximate_bytes).sum();
+    let size = rt.view.store.approximate_size(&KeyRange::new(start, end)).await?;
+    let (stored, bytes) = (size.keys, size.bytes);
     if stored.max(bytes / ROW_BYTES) as f64 >= most_rows {
         return Ok(None);
     }

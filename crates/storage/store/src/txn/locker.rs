@@ -6,9 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use super::held_values::HeldValues;
 use super::spilling::support;
 use crate::{
-    DeadlockCost, KvBatch, LockKind, LockObserver, LockRequest, LockedKeys, RangeLockRequest, Result,
+    DeadlockCost, Error, KvBatch, LockKind, LockObserver, LockRequest, LockedKeys, RangeLockRequest, Result,
     SpillDir, StoreRef, Timestamp,
 };
 
@@ -39,13 +40,37 @@ pub(super) struct LockerState {
     /// The locked keys in locking order, up to `REMEMBERED_LOCKS`. They are copied, because they may be
     /// slices that keep a whole batch of rows in memory.
     pub remembered: KvBatch,
-    /// The key and value of the last exclusive request for a single key. A statement that locks a row and
-    /// then writes it thereby needs only one request.
-    pub last_row: Option<(Bytes, Option<Bytes>)>,
+    /// The values from recent exclusive requests. A statement that locks a row and then writes it thereby needs only
+    /// one request.
+    pub held: HeldValues,
+    /// During a lock batch, the keys of the blind writes that are not locked yet.
+    pub deferred: Option<Vec<Bytes>>,
     /// The spill directory and the size at which locks are spilled to it, if the engine spills them.
     pub spill: Option<(Arc<SpillDir>, usize)>,
     unspilled_bytes: usize,
     pub has_spilled: bool,
+}
+
+/// A requested key whose value is known, with its position in the request.
+type KnownKey = (usize, Bytes, Option<Bytes>);
+
+impl LockerState {
+    /// Removes from the request the keys that the store has locked already, and whose values are known.
+    fn take_known(&self, request: &mut LockRequest) -> Vec<KnownKey> {
+        let (mut known, mut positions) = (Vec::new(), 0..);
+        if request.for_update_ts == Timestamp::MAX {
+            let is_too_strong = |key: &Bytes| request.kind.is_shared() && self.held.spare.contains(key);
+            request.keys.retain(|key| {
+                let (at, value) = (
+                    positions.next(),
+                    self.held.get(key).filter(|_| !is_too_strong(key)),
+                );
+                known.extend(at.zip(value).map(|(at, value)| (at, key.clone(), value.clone())));
+                value.is_none()
+            });
+        }
+        known
+    }
 }
 
 impl Locker {
@@ -65,6 +90,10 @@ impl Locker {
     /// Returns whether the values from `lock` can include writes that the transaction has staged.
     pub fn has_staged_writes(&self) -> bool {
         self.state.lock().has_staged_writes
+    }
+
+    pub fn is_autocommit(&self) -> bool {
+        self.state.lock().is_autocommit
     }
 
     /// Adds to the number of written rows, by which deadlock victims are chosen.
@@ -102,6 +131,7 @@ impl Locker {
             wait,
             kind,
             keep_on_conflict: false,
+            skips_locked: false,
             deadlock_cost: DeadlockCost::Rollback {
                 rows_written: state.rows_written,
                 fails_client: !state.is_autocommit,
@@ -110,20 +140,72 @@ impl Locker {
     }
 
     /// Locks all keys or none. See `Store::lock`.
-    pub async fn lock(&self, request: LockRequest) -> Result<LockedKeys> {
-        let (only_key, spills) = {
+    pub async fn lock(&self, mut request: LockRequest) -> Result<LockedKeys> {
+        let (known, has_spare) = {
+            let state = &mut *self.state.lock();
+            if let (Some(deferred), LockKind::BlindWrite) = (&mut state.deferred, request.kind) {
+                let values = vec![None; request.keys.len()];
+                deferred.append(&mut request.keys);
+                return Ok(LockedKeys {
+                    values,
+                    acquired: Vec::new(),
+                });
+            }
+            (state.take_known(&mut request), !state.held.spare.is_empty())
+        };
+        let mut locked = match has_spare {
+            _ if request.keys.is_empty() => LockedKeys::default(),
+            true => Box::pin(self.send_beside_spare(request, &known)).await?,
+            false => self.send(request).await?,
+        };
+        if known.is_empty() {
+            return Ok(locked);
+        }
+        let (spare, mut requested) = (&mut self.state.lock().held.spare, locked.values.into_iter());
+        locked.values = Vec::with_capacity(known.len() + requested.len());
+        for (at, key, value) in known {
+            locked
+                .values
+                .extend(requested.by_ref().take(at - locked.values.len()));
+            locked.values.push(value);
+            locked.acquired.extend(spare.take(&key));
+        }
+        locked.values.extend(requested);
+        Ok(locked)
+    }
+
+    /// Sends a request, after releasing those spare locks that it could misuse, or hold during a wait.
+    async fn send_beside_spare(&self, request: LockRequest, known: &[KnownKey]) -> Result<LockedKeys> {
+        let is_spare = |key: &Bytes| self.state.lock().held.spare.contains(key);
+        if !request.keys.iter().any(is_spare) {
+            match self
+                .send(LockRequest {
+                    wait: Duration::ZERO,
+                    ..request.clone()
+                })
+                .await
+            {
+                Err(Error::LockNotAvailable { .. }) if !request.wait.is_zero() => {}
+                locked => return locked,
+            }
+        }
+        let is_unwanted = |key: &Bytes| known.iter().all(|(_, wanted, _)| wanted != key);
+        let unwanted = Vec::from_iter(self.state.lock().held.spare.extract_if(is_unwanted));
+        self.release(&unwanted).await?;
+        self.send(request).await
+    }
+
+    async fn send(&self, request: LockRequest) -> Result<LockedKeys> {
+        // Where a request is cheap, only the last single key is worth remembering.
+        let is_local = self.store.has_range_locks();
+        let keys = (request.kind == LockKind::Exclusive && (request.keys.len() == 1 || !is_local))
+            .then(|| request.keys.clone());
+        let spills = {
             let state = self.state.lock();
-            let only_key = match (&request.keys[..], &state.last_row) {
-                ([], _) => return Ok(LockedKeys::default()),
-                ([key], Some((last, value))) if key == last && request.for_update_ts == Timestamp::MAX => {
-                    let (values, acquired) = (vec![value.clone()], Vec::new());
-                    return Ok(LockedKeys { values, acquired });
-                }
-                ([key], _) if request.kind == LockKind::Exclusive => Some(key.clone()),
-                _ => None,
-            };
-            let is_full = |(_, limit): &(_, usize)| state.unspilled_bytes >= *limit;
-            (only_key, state.spill.as_ref().is_some_and(is_full))
+            state
+                .spill
+                .as_ref()
+                .is_some_and(|(_, limit)| state.unspilled_bytes >= *limit)
         };
         if spills {
             Box::pin(self.spill()).await?;
@@ -135,8 +217,23 @@ impl Locker {
         };
         let state = &mut *self.state.lock();
         state.has_newer_reads |= for_update_ts > state.read_ts && !locked.acquired.is_empty();
-        if let Some(key) = only_key {
-            state.last_row = Some((key, locked.values[0].clone()));
+        if let Some(keys) = keys {
+            if is_local {
+                state.held.clear();
+            }
+            if is_local || state.deferred.is_some() || state.held.make_room(&keys, &locked.values) {
+                // Several keys are copied, because they may be slices that keep a whole batch of rows in memory.
+                let own = |key: &Bytes| {
+                    if keys.len() > 1 {
+                        Bytes::copy_from_slice(key)
+                    } else {
+                        key.clone()
+                    }
+                };
+                keys.iter()
+                    .zip(&locked.values)
+                    .for_each(|(key, value)| state.held.insert(own(key), value.clone()));
+            }
         }
         let remembers = !state.is_autocommit && kind != LockKind::BlindWrite;
         for key in &locked.acquired {
@@ -159,12 +256,33 @@ impl Locker {
 
     /// Releases locks from `LockedKeys::acquired` on keys that the transaction has not written.
     pub async fn unlock(&self, keys: &[Bytes]) -> Result<()> {
+        if !self.is_in_batch() {
+            return self.release(keys).await;
+        }
+        let unknown: Vec<Bytes> = {
+            let held = &mut self.state.lock().held;
+            let (known, unknown): (Vec<_>, _) = keys.iter().cloned().partition(|key| held.get(key).is_some());
+            held.spare.extend(known);
+            unknown
+        };
+        self.release(&unknown).await
+    }
+
+    pub(super) async fn release_spare(&self) -> Result<()> {
+        let spare = Vec::from_iter(self.state.lock().held.spare.drain());
+        self.release(&spare).await
+    }
+
+    async fn release(&self, keys: &[Bytes]) -> Result<()> {
         if keys.is_empty() {
             return Ok(());
         }
         {
             let mut state = self.state.lock();
-            state.last_row.take_if(|(last, _)| keys.contains(last));
+            for key in keys {
+                state.held.spare.remove(key);
+                state.held.remove(key);
+            }
             let bytes = keys.iter().map(|key| key.len() + LOCK_OVERHEAD_BYTES).sum();
             state.unspilled_bytes = state.unspilled_bytes.saturating_sub(bytes);
         }

@@ -115,7 +115,8 @@ impl Transaction {
                 unwritten.push(key);
             }
         }
-        // The keys are already locked, so this request only reads them.
+        // The keys are already locked, so this request only reads them. A job may have ingested them meanwhile.
+        self.locker.state.lock().held = Default::default();
         let request = self
             .locker
             .request(unwritten.clone(), LockKind::Exclusive, Duration::ZERO);

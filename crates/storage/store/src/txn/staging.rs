@@ -217,7 +217,7 @@ impl Transaction {
     /// Rolls back to a savepoint that was taken before the last spill. The whole buffer then belongs to the
     /// current statement and is discarded.
     pub(super) fn undo_staged(&mut self, savepoint: Savepoint) {
-        self.locker.state.lock().last_row = None;
+        self.locker.state.lock().held.clear();
         self.undo.clear();
         self.writes.clear();
         self.bytes = 0;
@@ -260,7 +260,8 @@ impl Transaction {
             // Staged writes are read from the store, so cached values of their keys become stale.
             {
                 let mut locks = self.locker.state.lock();
-                (locks.last_row, locks.has_staged_writes) = (None, true);
+                locks.held.clear();
+                locks.has_staged_writes = true;
             }
             self.clear_prefetched();
             let of_statement = match self.large.before_statement {
