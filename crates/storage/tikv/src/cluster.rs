@@ -23,7 +23,9 @@ use crate::metrics::METRICS;
 use crate::options::TikvOptions;
 use crate::outcome::OutcomeCache;
 use crate::pd::Pd;
+use crate::range_deletion::RangeDeletions;
 use crate::region::{Region, RegionBatch, RegionCache};
+use crate::region_sizes::SizeCache;
 use crate::request::{OF_BUILDS, RegionRequest};
 use crate::retry_policy::{RegionCacheUpdate, RequestFailure, RetryDecision, plan};
 use crate::store_connections::StoreConnections;
@@ -41,6 +43,8 @@ pub(crate) struct Cluster {
     pub links: StoreConnections,
     /// The cached outcomes of transactions whose locks this node encountered.
     pub outcomes: OutcomeCache,
+    pub sizes: SizeCache,
+    pub deletions: RangeDeletions,
     /// Cancelled when the store closes, to stop the background tasks.
     pub stop: CancellationToken,
     pub background: TaskTracker,
@@ -54,6 +58,8 @@ impl Cluster {
             regions: RegionCache::new(pd.clone()),
             links: StoreConnections::new(pd.clone(), dialer, options.clone()),
             outcomes: OutcomeCache::default(),
+            sizes: SizeCache::default(),
+            deletions: RangeDeletions::default(),
             stop: CancellationToken::new(),
             background: TaskTracker::new(),
             background_room: Arc::new(Semaphore::new(BACKGROUND_TASKS)),
@@ -135,20 +141,18 @@ impl Cluster {
             max_execution_duration_ms: given.max_execution_duration_ms,
             ..own
         });
-        let _room = match tokio::time::timeout(timeout, link.room.acquire()).await {
-            Ok(Ok(room)) => room,
-            _ => {
-                let full = format!(
-                    "region {}: store {} has too many requests in flight",
-                    region.id, link.id
-                );
-                return Err(RequestFailure::NotSent(Error::Unavailable(full)));
-            }
+        let class = request.class();
+        let Ok(_slot) = tokio::time::timeout(timeout, link.slot(class)).await else {
+            let full = format!(
+                "region {}: store {} has too many requests in flight",
+                region.id, link.id
+            );
+            return Err(RequestFailure::NotSent(Error::Unavailable(full)));
         };
         let mut call = Request::new(request);
         call.set_timeout(timeout);
         let began = Instant::now();
-        let mut call = pin!(Q::call(link.tikv(is_of_build), call));
+        let mut call = pin!(Q::call(link.tikv(class, is_of_build), call));
         let answer = match tokio::time::timeout(timeout.min(SUSPECT_AFTER), &mut call).await {
             Ok(answer) => Some(answer),
             Err(_) => tokio::select! {

@@ -18,7 +18,7 @@
 //!   claims the row `i/gc/cluster/round`. The target is the current time minus `gc_life_time`, limited by the
 //!   hold rows and by the minimum service safe point. The node learns that minimum by updating the service
 //!   `gc_worker`, as TiDB does. It resolves all locks older than the target and only then advances the safe
-//!   point.
+//!   point. If some regions fail, it retries only those at each `gc_interval`.
 //! - **Another client**, such as a backup tool or an operator, may also advance the safe point. This is safe
 //!   because that client must respect the service safe points. The next round logs a warning and continues
 //!   from the new safe point.
@@ -77,6 +77,14 @@ struct State {
     /// in PD, but no stored row recorded it.
     orphan: Option<String>,
     retention: Option<GcRetention>,
+    unfinished: Option<Sweep>,
+}
+
+/// The resolution of locks in a round that this node has claimed.
+struct Sweep {
+    round: GcRoundRecord,
+    target: Timestamp,
+    remaining: Vec<KeyRange>,
 }
 
 fn hold_key(id: &str) -> Bytes {
@@ -282,12 +290,21 @@ impl Gc {
         let row = cluster.get(ROUND_KEY, began, Default::default()).await?;
         let last: Option<GcRoundRecord> = row.map(|raw| decode(ROUND_KEY, &raw)).transpose()?;
         let before = self.refresh().await?;
+        let unfinished = self.state.lock().unfinished.take();
         if let Some(last) = &last {
             let since = Duration::from_millis(began.millis().saturating_sub(last.began.millis()));
             // A GC round scans the locks of every region, so it runs much less often than the renewal of the
             // service safe point.
             if !now && since < cluster.options.gc_interval.max(cluster.options.gc_life_time) {
-                return Ok(None);
+                let Some(mut sweep) = unfinished.filter(|sweep| sweep.round.began == last.began) else {
+                    return Ok(None);
+                };
+                // A hold may have been set meanwhile.
+                let Some(target) = self.target(began, before).await? else {
+                    return Ok(None);
+                };
+                sweep.target = sweep.target.min(target);
+                return self.finish(sweep).await.map(Some);
             }
             if before > last.safe_point {
                 tracing::warn!(
@@ -296,7 +313,7 @@ impl Gc {
                 );
             }
         }
-        let mut round = GcRoundRecord {
+        let round = GcRoundRecord {
             node: self.node.clone(),
             began,
             safe_point: last.map_or(Timestamp::ZERO, |l| l.safe_point).max(before),
@@ -319,10 +336,30 @@ impl Gc {
         let Some(target) = self.target(began, before).await? else {
             return Ok(None);
         };
+        let remaining = vec![KeyRange::default()];
+        self.finish(Sweep {
+            round,
+            target,
+            remaining,
+        })
+        .await
+        .map(Some)
+    }
+
+    /// Resolves the remaining locks, and returns the new safe point.
+    async fn finish(&self, mut sweep: Sweep) -> Result<Timestamp> {
+        let (cluster, target) = (self.cluster(), sweep.target);
         // Resolve only the locks older than the new safe point. A transaction that started exactly at the
         // safe point may still be alive, such as an ingest that writes through the Raft log at a timestamp
         // protected from GC.
-        cluster.resolve_left(target.prev(), |_| true).await?;
+        if let Err(error) = cluster
+            .resolve_left(&mut sweep.remaining, target.prev(), |_| true)
+            .await
+        {
+            self.state.lock().unfinished = Some(sweep);
+            return Err(error);
+        }
+        let mut round = sweep.round;
         // Store the new safe point in the GC round record before sending it to PD, so that the next round
         // does not conclude that another client advanced the safe point.
         round.safe_point = round.safe_point.max(target);
@@ -332,7 +369,7 @@ impl Gc {
         let mut state = self.state.lock();
         state.safe_point = state.safe_point.max(reached);
         METRICS.gc_rounds.inc();
-        Ok(Some(reached))
+        Ok(reached)
     }
 
     /// Returns the timestamp to which the safe point may advance, or `None` if that is not greater than

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use futures::stream::{self, TryStreamExt};
+use futures::stream::{FuturesUnordered, StreamExt};
 use ilmenite_proto::kvrpcpb::LockInfo;
 use ilmenite_store::{Error, KeyRange, Result, Timestamp};
 
@@ -19,34 +19,62 @@ use crate::cluster::Cluster;
 use crate::resolve::{LockOwnerStatus, is_pessimistic};
 
 const WHAT: &str = "resolving leftover locks";
+/// The number of failed regions at which a sweep ends, because each takes the whole retry time.
+const MAX_FAILED_REGIONS: usize = 16;
 
 impl Cluster {
     /// Resolves the locks that match `wanted` and belong to transactions that started at or before `began`.
-    /// Live transactions among them are rolled back. Scans every region of the cluster.
+    /// Live transactions among them are rolled back. It scans every region of the `remaining` ranges, and
+    /// leaves only those that have failed.
     pub(crate) async fn resolve_left(
         &self,
+        remaining: &mut Vec<KeyRange>,
         began: Timestamp,
         wanted: impl Fn(&LockInfo) -> bool + Sync,
     ) -> Result<()> {
-        let regions = self.regions.scan(&[], &[], &mut self.backoff(WHAT)).await?;
-        let ranges: Vec<_> = regions
-            .iter()
-            .map(|region| Ok(KeyRange::new(region.start.clone(), region.end.clone())))
-            .collect();
-        let wanted = &wanted;
-        let resolve = |range| async move {
+        let mut ranges = Vec::new();
+        for range in &*remaining {
+            let regions = self
+                .regions
+                .scan(&range.start, &range.end, &mut self.backoff(WHAT))
+                .await?;
+            ranges.extend(
+                regions
+                    .iter()
+                    .map(|region| KeyRange::new(region.start.clone(), region.end.clone())),
+            );
+        }
+        let resolve = async |range: KeyRange| {
             let mut rest = Some(range);
             while let Some(range) = rest {
                 let mut locks;
                 (locks, rest) = self.first_locks(range, began).await?;
-                locks.retain(wanted);
+                locks.retain(&wanted);
                 self.resolve_owners(locks, None).await?;
             }
             Ok(())
         };
-        stream::iter(ranges)
-            .try_for_each_concurrent(self.options.concurrency.max(1), resolve)
-            .await
+        let (resolve, mut waiting) = (&resolve, ranges.into_iter());
+        let attempt =
+            |range: KeyRange| async move { resolve(range.clone()).await.map_err(|error| (range, error)) };
+        let mut running = FuturesUnordered::from_iter(
+            waiting
+                .by_ref()
+                .take(self.options.concurrency.max(1))
+                .map(attempt),
+        );
+        let (mut failed, mut outcome) = (Vec::new(), Ok(()));
+        while let Some(ended) = running.next().await {
+            if let Err((range, error)) = ended {
+                failed.push(range);
+                outcome = Err(error);
+            }
+            if failed.len() < MAX_FAILED_REGIONS {
+                running.extend(waiting.next().map(attempt));
+            }
+        }
+        *remaining = failed.into_iter().chain(waiting).collect();
+        outcome
     }
 
     /// Prepares `range` for an ingest at `ts`. After this call, no lock in the range can commit at a

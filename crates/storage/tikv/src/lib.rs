@@ -17,14 +17,13 @@
 //! - `read` and `scan`: snapshot reads. `coprocessor`: requests that the stores evaluate.
 //! - `lock` and `commit`: pessimistic locks and commits. `registry` tracks this node's transactions and their
 //!   locks.
-//! - `ingest`, `admin` (regions, key versions and range deletion) and `gc`. These three first resolve
-//!   leftover locks through `leftover_locks`.
+//! - `region_sizes` and `key_versions`: information for planning and for jobs.
+//! - `ingest`, `range_deletion` and `gc`. These three first resolve leftover locks through `leftover_locks`.
 //! - `change_feed`: committed changes, from the stores' change data capture service.
 //!
 //! Every call has a deadline, and retries are bounded in count and time. Dropping a future cancels the call
 //! that it awaits, but a commit or cleanup that has started continues in the background.
 
-mod admin;
 mod backoff;
 mod change_feed;
 mod channel;
@@ -36,6 +35,7 @@ mod ingest;
 mod ingest_lock;
 mod key;
 mod key_error;
+mod key_versions;
 mod leader_change;
 mod leftover_locks;
 mod lock;
@@ -44,8 +44,10 @@ mod metrics;
 mod options;
 mod outcome;
 mod pd;
+mod range_deletion;
 mod read;
 mod region;
+mod region_sizes;
 mod registry;
 mod request;
 mod resolve;

@@ -3,12 +3,15 @@
 //! `Engine::lock` divides a request into keys that are already held, shared locks to upgrade, and new keys.
 //! - `acquire` sends the requests for new keys, and `attempt` releases them after a failure.
 //! - `shared` adds what TiKV's shared locks lack: deadlock detection, upgrades and a check at the commit.
+//! - `queue` orders the waiters for one key, and `claims` steers SKIP LOCKED scans to different keys.
 //! - `range` finds other transactions' locks in a key range.
 //! - `heartbeat` keeps locks alive, `release` releases them, and `spill` moves their list to the disk.
 
 mod acquire;
 mod attempt;
+mod claims;
 mod heartbeat;
+mod queue;
 mod range;
 mod release;
 mod shared;
@@ -44,6 +47,8 @@ pub(crate) struct Engine {
     pub cluster: Arc<Cluster>,
     pub registry: Arc<Registry>,
     pub has_shared_locks: bool,
+    pub queues: queue::LockQueues,
+    pub claims: claims::Claims,
 }
 
 impl Engine {
@@ -84,6 +89,16 @@ impl Engine {
             values.extend(Box::pin(self.upgrade(&txn, upgraded, params)).await?);
         }
         if let Some(first) = new.first() {
+            let queues = new.len() == 1 && !params.wait.is_zero() && !params.kind.is_shared() && {
+                let locks = txn.locks.lock();
+                locks.keys.is_empty() && locks.spilled.is_empty()
+            };
+            let _place = match queues {
+                true => Some(self.queues.join(first, params.time_left()).await),
+                false => None,
+            };
+            let _claim = (request.skips_locked && !params.kind.is_shared())
+                .then(|| self.claims.claim(txn.start_ts, &new, &self.registry));
             let primary = match params.kind {
                 LockKind::Shared => Box::pin(self.lock_anchor(&txn)).await?,
                 _ => primary_or(&txn, first),

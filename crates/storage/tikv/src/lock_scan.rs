@@ -1,6 +1,7 @@
 //! Lists the locks in the stores, including in-memory pessimistic locks and the holders of shared locks.
 
 use bytes::Bytes;
+use futures::future::try_join_all;
 use ilmenite_proto::kvrpcpb::{LockInfo, Op, ScanLockRequest};
 use ilmenite_store::{KeyRange, Result, Timestamp};
 
@@ -101,6 +102,24 @@ impl Cluster {
 
     /// Returns the locks on the sorted `keys` from transactions that started at or before `began`.
     pub(crate) async fn locks_on(&self, keys: &[Bytes], began: Timestamp) -> Result<Vec<LockInfo>> {
+        let (mut backoff, of) = (self.backoff(WHAT), |key: &Bytes| (key.clone(), 0));
+        let batches = self
+            .regions
+            .group(keys.to_vec(), of, usize::MAX, &mut backoff)
+            .await?;
+        let mut found = Vec::new();
+        for batches in batches.chunks(self.options.concurrency.max(1)) {
+            let scans = Vec::from_iter(
+                batches
+                    .iter()
+                    .map(|batch| self.scan_locks_on(&batch.items, began)),
+            );
+            found.extend(try_join_all(scans).await?.into_iter().flatten());
+        }
+        Ok(found)
+    }
+
+    async fn scan_locks_on(&self, keys: &[Bytes], began: Timestamp) -> Result<Vec<LockInfo>> {
         let (mut found, mut parts) = (Vec::new(), vec![keys]);
         while let Some(keys) = parts.pop() {
             let (Some(first), Some(last)) = (keys.first(), keys.last()) else {

@@ -27,7 +27,8 @@ pub struct TikvOptions {
     pub lock_ttl: Duration,
     /// The interval between transaction heartbeats.
     pub heartbeat_interval: Duration,
-    /// The maximum number of concurrent requests to one store. Further requests wait in the client.
+    /// The maximum number of concurrent reads, and of concurrent commits, to one store. Further requests wait in the
+    /// client.
     pub requests_per_store: usize,
     /// The number of connections to each store.
     pub channels_per_store: usize,

@@ -15,11 +15,22 @@ pub(crate) const OF_STATEMENTS: &str = "ilmenite";
 /// `BACKGROUND = (TASK_TYPES = 'ddl')` setting also applies to Ilmenite's builds.
 pub(crate) const OF_BUILDS: &str = "internal_ilmenite_ddl";
 
+/// The kinds of request that must not be able to hold up each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RequestClass {
+    /// A lock request that may wait in the store for another transaction.
+    Waiting,
+    /// A request that commits, rolls back or keeps alive a transaction, for which others may be waiting.
+    Finishing,
+    Other,
+}
+
 /// A unary TiKV call that is sent to the leader of one region.
 pub(crate) trait RegionRequest: Clone + Send + Sync + 'static {
     type Response: Send;
     const NAME: &'static str;
 
+    fn class(&self) -> RequestClass;
     fn set_context(&mut self, context: kvrpcpb::Context);
     fn take_context(&mut self) -> kvrpcpb::Context;
     fn take_region_error(response: &mut Self::Response) -> Option<Box<errorpb::Error>>;
@@ -30,10 +41,14 @@ pub(crate) trait RegionRequest: Clone + Send + Sync + 'static {
 }
 
 macro_rules! region_requests {
-    ($package:ident: $($request:ident $response:ident $method:ident $name:literal)+) => { $(
+    ($package:ident, $class:expr; $($request:ident $response:ident $method:ident $name:literal)+) => { $(
         impl RegionRequest for $package::$request {
             type Response = $package::$response;
             const NAME: &'static str = $name;
+
+            fn class(&self) -> RequestClass {
+                $class(self)
+            }
 
             fn set_context(&mut self, context: kvrpcpb::Context) {
                 self.context = Some(context);
@@ -58,25 +73,40 @@ macro_rules! region_requests {
 }
 
 region_requests! {
-    coprocessor:
+    coprocessor, |_| RequestClass::Other;
     Request Response coprocessor "Coprocessor"
 }
 
 region_requests! {
-    kvrpcpb:
+    kvrpcpb, |_| RequestClass::Other;
     GetRequest GetResponse kv_get "KvGet"
     BatchGetRequest BatchGetResponse kv_batch_get "KvBatchGet"
     ScanRequest ScanResponse kv_scan "KvScan"
+    ScanLockRequest ScanLockResponse kv_scan_lock "KvScanLock"
+    SplitRegionRequest SplitRegionResponse split_region "SplitRegion"
+    MvccGetByKeyRequest MvccGetByKeyResponse mvcc_get_by_key "MvccGetByKey"
+}
+
+region_requests! {
+    kvrpcpb, |_| RequestClass::Finishing;
     PrewriteRequest PrewriteResponse kv_prewrite "KvPrewrite"
     CommitRequest CommitResponse kv_commit "KvCommit"
     BatchRollbackRequest BatchRollbackResponse kv_batch_rollback "KvBatchRollback"
-    PessimisticLockRequest PessimisticLockResponse kv_pessimistic_lock "KvPessimisticLock"
     PessimisticRollbackRequest PessimisticRollbackResponse kv_pessimistic_rollback "KVPessimisticRollback"
     TxnHeartBeatRequest TxnHeartBeatResponse kv_txn_heart_beat "KvTxnHeartBeat"
     CheckTxnStatusRequest CheckTxnStatusResponse kv_check_txn_status "KvCheckTxnStatus"
     CheckSecondaryLocksRequest CheckSecondaryLocksResponse kv_check_secondary_locks "KvCheckSecondaryLocks"
-    ScanLockRequest ScanLockResponse kv_scan_lock "KvScanLock"
     ResolveLockRequest ResolveLockResponse kv_resolve_lock "KvResolveLock"
-    SplitRegionRequest SplitRegionResponse split_region "SplitRegion"
-    MvccGetByKeyRequest MvccGetByKeyResponse mvcc_get_by_key "MvccGetByKey"
+}
+
+fn class_of_lock(request: &kvrpcpb::PessimisticLockRequest) -> RequestClass {
+    match request.wait_timeout {
+        ..0 => RequestClass::Other,
+        _ => RequestClass::Waiting,
+    }
+}
+
+region_requests! {
+    kvrpcpb, class_of_lock;
+    PessimisticLockRequest PessimisticLockResponse kv_pessimistic_lock "KvPessimisticLock"
 }

@@ -1,5 +1,6 @@
 //! `TikvStore`, the implementation of the `Store` trait for TiKV.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -57,6 +58,8 @@ impl TikvStore {
             let stores = pd.stores().await?;
             let engine = Arc::new(Engine {
                 has_shared_locks: has_shared_locks(&stores),
+                queues: Default::default(),
+                claims: Default::default(),
                 registry: Arc::new(Registry::new(
                     options.max_transaction_lock_bytes,
                     options.max_lock_bytes,
@@ -212,6 +215,16 @@ impl Store for TikvStore {
         self.engine.first_blocked_key(request).await
     }
 
+    async fn contended_keys(
+        &self,
+        start_ts: Timestamp,
+        keys: &BTreeMap<Bytes, Option<Bytes>>,
+        kind: LockKind,
+    ) -> Result<Vec<Bytes>> {
+        self.cluster().check_open()?;
+        self.engine.contended_keys(start_ts, keys, kind).await
+    }
+
     fn has_shared_locks(&self) -> bool {
         self.engine.has_shared_locks
     }
@@ -250,6 +263,11 @@ impl Store for TikvStore {
     async fn first_regions(&self, range: &KeyRange, limit: usize) -> Result<Vec<Region>> {
         self.cluster().check_open()?;
         self.cluster().regions_of(range, limit).await
+    }
+
+    async fn approximate_size(&self, range: &KeyRange) -> Result<ilmenite_store::RangeSize> {
+        self.cluster().check_open()?;
+        self.cluster().approximate_size(range).await
     }
 
     async fn ingest_timestamp(&self) -> Result<Timestamp> {

@@ -12,12 +12,13 @@ use ilmenite_proto::metapb::{Store, StoreState};
 use ilmenite_proto::tikvpb::tikv_client::TikvClient;
 use ilmenite_store::{Error, Result};
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
 use crate::channel::{Dialer, MAX_MESSAGE_BYTES};
 use crate::options::TikvOptions;
 use crate::pd::Pd;
+use crate::request::RequestClass;
 use crate::transport::Channel;
 
 /// The address of one store and the connections to it.
@@ -31,8 +32,11 @@ pub(crate) struct StoreConnection {
     background: Channel,
     background_import: Channel,
     next: AtomicUsize,
-    /// Limits the concurrent requests to the store, for backpressure.
-    pub room: Semaphore,
+    /// A separate connection for lock waits, because a store limits the concurrent calls on each connection.
+    waits: Channel,
+    /// The limits on the concurrent requests to the store, for backpressure.
+    finishing_slots: Semaphore,
+    other_slots: Semaphore,
 }
 
 impl StoreConnection {
@@ -52,8 +56,19 @@ impl StoreConnection {
             background: dialer.connect_background(&store.address)?,
             background_import: dialer.connect_background(import)?,
             next: AtomicUsize::new(0),
-            room: Semaphore::new(options.requests_per_store.max(1)),
+            waits: dialer.connect_lazy(&store.address)?,
+            finishing_slots: Semaphore::new(options.requests_per_store.max(1)),
+            other_slots: Semaphore::new(options.requests_per_store.max(1)),
         })
+    }
+
+    /// Waits until a request may be sent. A lock wait needs no slot, because it puts no load on the store.
+    pub(crate) async fn slot(&self, class: RequestClass) -> Option<SemaphorePermit<'_>> {
+        match class {
+            RequestClass::Waiting => None,
+            RequestClass::Finishing => self.finishing_slots.acquire().await.ok(),
+            RequestClass::Other => self.other_slots.acquire().await.ok(),
+        }
     }
 
     fn channel(&self) -> Channel {
@@ -64,9 +79,10 @@ impl StoreConnection {
     /// Returns a gRPC client for the store. The client uses the separate connection for background work if
     /// the request belongs to an index build (`is_of_build`) and the caller is a background thread, because
     /// no statement then waits for the response. Lock and commit requests never set `is_of_build`.
-    pub(crate) fn tikv(&self, is_of_build: bool) -> TikvClient<Channel> {
+    pub(crate) fn tikv(&self, class: RequestClass, is_of_build: bool) -> TikvClient<Channel> {
         let channel = match is_of_build && background::is_background_thread() {
             true => self.background.clone(),
+            false if class == RequestClass::Waiting => self.waits.clone(),
             false => self.channel(),
         };
         TikvClient::new(channel)

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::try_join;
 use futures::stream::{FuturesUnordered, StreamExt};
 use ilmenite_proto::kvrpcpb::{
     self, BatchRollbackRequest, CommitRequest, CommitRole, LockInfo, PrewriteRequest, PrewriteResponse,
@@ -327,9 +328,13 @@ impl CommitPhases {
     async fn second_phase(&mut self) -> Result<Timestamp> {
         // All written keys are prewritten, so a transaction that takes over a shared lock after this check
         // finds the writes and must wait for them.
-        self.engine.check_shared_locks(&self.txn).await?;
+        let shared = self.engine.check_shared_locks(&self.txn);
+        let mut first_ts = Some(try_join(shared, self.cluster().timestamp()).await?.1);
         for _ in 0..COMMIT_TIMESTAMPS {
-            let commit_ts = self.cluster().timestamp().await?;
+            let commit_ts = match first_ts.take() {
+                Some(ts) => ts,
+                None => self.cluster().timestamp().await?,
+            };
             check_not_too_late(commit_ts, self.plan.max_commit_ts())?;
             check_required(self.cluster(), &self.plan.required, commit_ts, self.txn.start_ts).await?;
             check_reads(self.cluster(), &self.plan.reads, commit_ts, self.txn.start_ts).await?;

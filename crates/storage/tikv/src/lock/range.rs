@@ -1,13 +1,17 @@
-//! Finds the first key in a range that another transaction has locked exclusively or prewritten.
+//! Finds the keys that other transactions have locked or prewritten.
 
+use std::collections::BTreeMap;
+
+use ahash::AHashSet;
 use bytes::Bytes;
-use ilmenite_proto::kvrpcpb::LockInfo;
-use ilmenite_store::{Error, KeyRange, RangeLockRequest, Result, Timestamp};
+use futures::future::{Either, ready, try_join, try_join_all};
+use ilmenite_proto::kvrpcpb::{LockInfo, Op};
+use ilmenite_store::{Error, KeyRange, LockKind, RangeLockRequest, Result, Timestamp};
 
 use super::Engine;
 use crate::key;
 use crate::lock_scan::{LockPage, is_shared};
-use crate::resolve::has_same_owner;
+use crate::resolve::{ReadView, has_same_owner};
 
 /// Returns the parts of `range` that a scan visits before and after `key`.
 fn split_around(range: &KeyRange, key: &Bytes, reverse: bool) -> (KeyRange, KeyRange) {
@@ -63,6 +67,47 @@ impl Engine {
             }
         }
         Ok(committing)
+    }
+
+    /// Implements `Store::contended_keys`. It takes two round trips, because a slower answer would be outdated.
+    pub(crate) async fn contended_keys(
+        &self,
+        start_ts: Timestamp,
+        known: &BTreeMap<Bytes, Option<Bytes>>,
+        kind: LockKind,
+    ) -> Result<Vec<Bytes>> {
+        let (cluster, keys) = (&self.cluster, Vec::from_iter(known.keys().cloned()));
+        let (mut locks, now) = try_join(cluster.locks_on(&keys, Timestamp::MAX), cluster.timestamp()).await?;
+        let is_read = |key: &Bytes| known.get(key).is_some_and(Option::is_some);
+        let locked = AHashSet::from_iter(locks.iter().map(|lock| lock.key.clone()));
+        let unlocked = Vec::from_iter(
+            keys.iter()
+                .filter(|key| is_read(key) && !locked.contains(*key))
+                .cloned(),
+        );
+        locks.retain(|lock| lock.lock_version != start_ts.0 && !(kind.is_shared() && is_shared(lock)));
+        locks.sort_by_key(|lock| lock.lock_version);
+        let owners = Vec::from_iter(locks.chunk_by(has_same_owner));
+        // The caller's read would have resolved the write of a transaction that had ended by then.
+        let is_write = |lock: &LockInfo| is_read(&lock.key) && matches!(lock.lock_type(), Op::Put | Op::Del);
+        let checks = Vec::from_iter(owners.iter().map(|locks| match locks.iter().any(is_write) {
+            true => Either::Left(ready(Ok(true))),
+            false => Either::Right(self.is_owner_alive(locks)),
+        }));
+        let reading = cluster.batch_get(&unlocked, now, ReadView::default());
+        let (alive, values) = try_join(try_join_all(checks), reading).await?;
+        let mut contended = self.claims.of_others(start_ts, &keys, &self.registry);
+        for (locks, _) in owners.iter().zip(alive).filter(|(_, is_alive)| *is_alive) {
+            contended.extend(locks.iter().map(|lock| lock.key.clone()));
+        }
+        let changed = unlocked
+            .into_iter()
+            .zip(values)
+            .filter(|(key, value)| known[key] != *value);
+        contended.extend(changed.map(|(key, _)| key));
+        contended.sort_unstable();
+        contended.dedup();
+        Ok(contended)
     }
 
     async fn scan_for_others(&self, range: KeyRange, request: &RangeLockRequest<'_>) -> Result<RangeScan> {
