@@ -5,6 +5,7 @@
 //! panics on the requests on which TiKV panics, and that fails the test even if the client's retry succeeds.
 
 mod import;
+mod in_process;
 // The functions return the protocol's own error types, which are large.
 #[allow(clippy::result_large_err)]
 pub mod mvcc;
@@ -26,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
 use ilmenite_tikv::{TikvOptions, TikvStore};
+pub use in_process::{Latency, connect_in_process};
 use mvcc::Mvcc;
 pub use pd::pd_routes;
 pub use services::store_routes;
@@ -93,6 +95,9 @@ pub struct FakeClusterState {
     pub engine_failures: usize,
     /// The method in which a store first panicked.
     pub panicked: Option<&'static str>,
+    /// The latency of `connect_in_process`, and a store that it cannot reach.
+    pub latency: Latency,
+    pub unreachable: Option<u64>,
 }
 
 pub type SharedClusterState = Arc<Mutex<FakeClusterState>>;

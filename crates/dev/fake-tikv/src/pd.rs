@@ -102,6 +102,7 @@ impl Pd for FakePd {
         let (world, id) = (self.world.clone(), self.id);
         tokio::spawn(async move {
             while let Some(Ok(request)) = requests.next().await {
+                crate::in_process::delay(&world).await;
                 let answer = {
                     let mut world = world.lock();
                     if world.pd_leader != id {
