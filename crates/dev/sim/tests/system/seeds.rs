@@ -128,10 +128,10 @@ fn deliberate_bugs_are_detected() {
             Mutation::NoLeaseCheck => 57,
             Mutation::ErrorIsEmpty => 11,
             Mutation::GapInRanges => 1,
-            Mutation::LockRecordsLeft => 5,
-            Mutation::NoFencing => 7,
+            Mutation::LockRecordsLeft => 65,
+            Mutation::NoFencing => 4,
             Mutation::GoesOnWriting => 24,
-            Mutation::EntriesLeft => 27,
+            Mutation::EntriesLeft => 7,
             // Random seeds rarely expose this bug, because two rows must have the same index key at a precise
             // moment. A scripted scenario in `partitions.rs` covers it instead.
             Mutation::MovesForgotten => continue,
