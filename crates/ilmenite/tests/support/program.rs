@@ -19,7 +19,7 @@ impl Program {
             (Program::Previous, Some(path)) => Command::new(path),
             (Program::Previous, None) => {
                 let mut command = binary();
-                command.env("FAILPOINTS", "cluster_version::previous_program=return");
+                command.env("FAILPOINTS", "store::newest_version::before=return");
                 command
             }
         }

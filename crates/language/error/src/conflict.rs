@@ -84,9 +84,9 @@ mod tests {
     #[test]
     fn conflicts_keep_mysqls_text_and_are_named_once() {
         for (key, ending) in [
-            (index_prefix(7, 2).to_vec(), "read (7 Some(2))"),
-            (record_prefix(7).to_vec(), "read (7 None)"),
-            (b"metadata".to_vec(), "read"),
+            (index_prefix(7, 2).to_vec(), "COMMITTED (7 Some(2))"),
+            (record_prefix(7).to_vec(), "COMMITTED (7 None)"),
+            (b"metadata".to_vec(), "COMMITTED"),
         ] {
             let mut error = Error::from(ilmenite_store::Error::SerializationFailure { key });
             error.name_conflict(|at| Some(format!("{} {:?}", at.physical_id, at.index_id)));

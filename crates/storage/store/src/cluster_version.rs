@@ -37,7 +37,7 @@ pub const VERSIONS: &[ClusterVersion] = &[OLDEST, SHARDED_IDS];
 /// Returns the number of the newest version that this program supports.
 pub fn newest() -> u32 {
     let newest = VERSIONS[VERSIONS.len() - 1].number;
-    fail::fail_point!("cluster_version::previous_program", |_| newest - 1);
+    fail::fail_point!("store::newest_version::before", |_| newest - 1);
     newest
 }
 

@@ -77,7 +77,7 @@ fn versioned_comments_execute_up_to_the_server_version() {
     assert_eq!(tokens("/*!99999 SET */ x"), ["x"]);
     assert_eq!(tokens("/*! a */"), ["a"]);
     assert_eq!(
-        tokens("/*T![clustered_index] NONCLUSTERED */ /*T![auto_rand] z */"),
+        tokens("/*T![clustered_index] NONCLUSTERED */ /*T![placement] z */"),
         ["NONCLUSTERED"]
     );
     assert_eq!(tokens("select 1--1"), ["select", "1", "-", "-", "1"]);
