@@ -85,16 +85,7 @@ impl TableWriter {
             lookups => lookups?,
         };
         let first = outcomes.len();
-        let written = batch.write(txn, &lookups, outcomes);
-        if let Err(Error::Store(store::Error::WriteConflict { key, .. })) = &written
-            && txn.mode() == TxnMode::Pessimistic
-        {
-            // A job may have rewritten the row although it is locked. Locking it at a new timestamp replaces the
-            // value that the transaction has cached, which every retry of the statement would otherwise read.
-            let (keys, now) = (vec![Bytes::copy_from_slice(key)], txn.store().timestamp().await?);
-            Box::pin(txn.lock_as(LockKind::Exclusive, keys, now, options.wait)).await?;
-        }
-        let written = written?;
+        let written = batch.write(txn, &lookups, outcomes)?;
         txn.locker().count_written_rows(written as u64);
         if written < changes.len() && txn.mode() == TxnMode::Pessimistic {
             let violated = batch.violated_keys(&outcomes[first..]);

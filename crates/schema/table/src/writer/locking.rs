@@ -134,6 +134,10 @@ impl TableWriter {
     ) -> Result<Option<CurrentKeyValues>> {
         let needed = self.needed_keys(encoded, txn.mode());
         if txn.mode() == TxnMode::Pessimistic {
+            if self.may_have_backfill {
+                // A job rewrites a row even while it is locked.
+                txn.locker().forget_values();
+            }
             return match lock_without_waiting(txn, &needed, options).await? {
                 None if stored.len() == 1 => Box::pin(lock_in_order(txn, needed, options)).await.map(Some),
                 locked => Ok(locked),

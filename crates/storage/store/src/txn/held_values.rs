@@ -1,4 +1,5 @@
-//! Remembers the values of exclusively locked keys, which cannot change, so that locking them again needs no request.
+//! Remembers the values of exclusively locked keys, which only a job can change, so that locking them again needs no
+//! request.
 
 use ahash::{AHashMap, AHashSet};
 use bytes::Bytes;

@@ -92,6 +92,11 @@ impl Locker {
         self.state.lock().has_staged_writes
     }
 
+    /// Makes later lock requests read their values from the store, also for keys that are locked already.
+    pub fn forget_values(&self) {
+        self.state.lock().held.clear();
+    }
+
     pub fn is_autocommit(&self) -> bool {
         self.state.lock().is_autocommit
     }

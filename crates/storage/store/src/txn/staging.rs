@@ -217,7 +217,7 @@ impl Transaction {
     /// Rolls back to a savepoint that was taken before the last spill. The whole buffer then belongs to the
     /// current statement and is discarded.
     pub(super) fn undo_staged(&mut self, savepoint: Savepoint) {
-        self.locker.state.lock().held.clear();
+        self.locker.forget_values();
         self.undo.clear();
         self.writes.clear();
         self.bytes = 0;
