@@ -262,7 +262,7 @@ pub async fn remove_abandoned(engine: &NodeServices) -> Result<()> {
     }
     let live = catalog.live_nodes().await?;
     let is_owner = catalog.owner_term().is_some();
-    let mut gone = BTreeSet::new();
+    let (mut gone, mut dropped) = (BTreeSet::new(), BTreeSet::new());
     {
         let mut in_use = engine.temp_tables.lock();
         let abandoned = tables.iter().filter(|table| {
@@ -271,7 +271,7 @@ pub async fn remove_abandoned(engine: &NodeServices) -> Result<()> {
             }
             is_owner && !live.iter().any(|node| node.id == table.session.node)
         });
-        gone.extend(
+        dropped.extend(
             abandoned
                 .clone()
                 .filter(|table| table.dropped)
@@ -281,11 +281,13 @@ pub async fn remove_abandoned(engine: &NodeServices) -> Result<()> {
         gone.extend(abandoned.intersection(&in_use.abandoned));
         in_use.abandoned = abandoned;
     }
-    if !gone.is_empty() {
+    if !gone.is_empty() || !dropped.is_empty() {
         catalog
-            .delete_private_tables(gone.iter().copied().collect())
+            .delete_private_tables(gone.union(&dropped).copied().collect())
             .await?;
-        tracing::debug!(tables = ?gone, "removed dropped or abandoned private tables");
+    }
+    for table in gone.difference(&dropped) {
+        tracing::info!(table, "removed an abandoned temporary or unpublished table");
     }
     Ok(())
 }
