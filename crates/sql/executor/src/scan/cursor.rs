@@ -243,6 +243,15 @@ impl TableScanCursor {
         true
     }
 
+    /// Fills `unfetched` with the keys of the next point lookups if it is empty, and returns its length.
+    fn next_points(&mut self, access: &TableAccess<'_>) -> usize {
+        if self.unfetched.is_empty() {
+            let ranges = self.ranges.drain(..self.ranges.len().min(POINTS_PER_BATCH));
+            self.unfetched = ranges.map(|range| access.point_key(range)).collect();
+        }
+        self.unfetched.len()
+    }
+
     fn is_between_ranges(&self) -> bool {
         let is_reading = self.open.is_some() || self.locking.is_some();
         !is_reading && !self.ranges.is_empty() && self.pending.is_empty() && self.unfetched.is_empty()
@@ -299,16 +308,11 @@ impl TableScanCursor {
             }
             let lock = rt.scan_lock(access.scan);
             if self.points {
-                if self.unfetched.is_empty() {
-                    if self.ranges.is_empty() {
-                        return Ok(false);
-                    }
-                    let ranges = self.ranges.drain(..self.ranges.len().min(POINTS_PER_BATCH));
-                    self.unfetched = ranges.map(|range| access.point_key(range)).collect();
+                if self.unfetched.is_empty() && self.ranges.is_empty() {
+                    return Ok(false);
                 }
                 let count = self
-                    .unfetched
-                    .len()
+                    .next_points(access)
                     .min(lock.map_or(usize::MAX, |_| access.wanted));
                 let (keys, lefts) = (
                     &self.unfetched[..count],
