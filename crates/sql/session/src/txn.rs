@@ -513,7 +513,7 @@ impl SessionTxn {
     }
 
     /// Returns a new timestamp, unless the statement is interrupted first.
-    pub(crate) async fn timestamp(&self) -> Result<Timestamp> {
+    pub async fn timestamp(&self) -> Result<Timestamp> {
         self.current_statement
             .until_stopped(self.store.timestamp().err_into())
             .await

@@ -138,7 +138,7 @@ async fn of_statement(
     let (format, mysql_format) = (requested_format(ctx, explain)?, MysqlFormat::of(ctx, explain)?);
     let read_ts = match ctx.txn.start_ts() {
         Some(ts) => ts,
-        None => ctx.engine.store.timestamp().await?,
+        None => ctx.txn.timestamp().await?,
     };
     let tables = StatementTables::to_describe(ctx, statement).await?;
     let eval = eval_context(ctx, is_dml(statement), params);

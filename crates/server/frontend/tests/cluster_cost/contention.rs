@@ -117,6 +117,7 @@ async fn time_limit_and_kill_end_a_statement_while_the_store_stalls() {
         ("DO 0", "UPDATE t SET v = 1"),
         ("DO 0", "INSERT INTO t VALUES (2, 0)"),
         ("DO 0", "SHOW TABLE STATUS"),
+        ("DO 0", "EXPLAIN SELECT * FROM t WHERE v = 4"),
         ("BEGIN", "SELECT * FROM t"),
         ("SELECT * FROM t", "UPDATE t SET v = 1"),
         ("INSERT INTO t VALUES (3, 0)", "SELECT * FROM t FOR UPDATE"),
