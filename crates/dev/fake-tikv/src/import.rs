@@ -97,6 +97,7 @@ impl ImportSst for Store {
         let r = r.into_inner();
         let refused = |e| sst::IngestResponse { error: Some(e) };
         self.on("MultiIngest", r.context, refused, |w, region, _| {
+            w.ingest_leaders.push(self.id);
             for meta in &r.ssts {
                 let name = |store: u64| Bytes::from([&meta.uuid[..], &store.to_be_bytes()].concat());
                 let Some(pairs) = w.files.remove(&name(self.id)) else {

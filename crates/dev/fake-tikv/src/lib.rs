@@ -98,6 +98,10 @@ pub struct FakeClusterState {
     /// The latency of `connect_in_process`, and a store that it cannot reach.
     pub latency: Latency,
     pub unreachable: Option<u64>,
+    /// If set, PD gives scattered regions to the stores in turn. Each entry is a region with its remaining polls.
+    pub scatters: Option<Vec<(u64, usize)>>,
+    /// The leader of each `MultiIngest` that has reached one.
+    pub ingest_leaders: Vec<u64>,
 }
 
 pub type SharedClusterState = Arc<Mutex<FakeClusterState>>;

@@ -11,6 +11,9 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::services::{Answer, BoxStream, no, raw};
 use crate::{CLUSTER, FakeClusterState, FakeFault, FakeRegion, SharedClusterState, peer};
 
+/// The number of `GetOperator` calls after which a region has been scattered.
+const SCATTER_POLLS: usize = 3;
+
 /// Returns the service of the PD member with the index `id`.
 pub fn pd_routes(world: SharedClusterState, id: usize) -> Routes {
     Routes::new(PdServer::new(FakePd { world, id })).prepare()
@@ -226,16 +229,50 @@ impl Pd for FakePd {
         no()
     }
 
-    async fn scatter_region(&self, _: Request<ScatterRegionRequest>) -> Answer<ScatterRegionResponse> {
-        drop(self.lead("ScatterRegion")?);
+    async fn scatter_region(&self, r: Request<ScatterRegionRequest>) -> Answer<ScatterRegionResponse> {
+        let mut world = self.lead("ScatterRegion")?;
+        if let Some(scatters) = &mut world.scatters {
+            scatters.extend(r.into_inner().regions_id.iter().map(|id| (*id, SCATTER_POLLS)));
+        }
         Ok(Response::new(ScatterRegionResponse {
             header: header(),
+            finished_percentage: 100,
             ..Default::default()
         }))
     }
 
-    async fn get_operator(&self, _: Request<GetOperatorRequest>) -> Answer<GetOperatorResponse> {
-        no()
+    async fn get_operator(&self, r: Request<GetOperatorRequest>) -> Answer<GetOperatorResponse> {
+        let (world, region_id) = (&mut *self.lead("GetOperator")?, r.into_inner().region_id);
+        let mut scatters = world.scatters.iter_mut().flatten().enumerate();
+        let Some((number, (_, polls))) = scatters.find(|(_, (id, polls))| *id == region_id && *polls > 0)
+        else {
+            let error = Error {
+                r#type: ErrorType::RegionNotFound.into(),
+                message: "Not Found".into(),
+            };
+            let header = header().map(|header| ResponseHeader {
+                error: Some(error),
+                ..header
+            });
+            return Ok(Response::new(GetOperatorResponse {
+                header,
+                ..Default::default()
+            }));
+        };
+        *polls -= 1;
+        let mut status = OperatorStatus::Running;
+        if *polls == 0
+            && let Some(region) = world.regions.iter_mut().find(|region| region.id == region_id)
+        {
+            (region.leader, status) = (1 + (number % world.stores.len()) as u64, OperatorStatus::Success);
+        }
+        Ok(Response::new(GetOperatorResponse {
+            header: header(),
+            region_id,
+            desc: "scatter-region".into(),
+            status: status.into(),
+            ..Default::default()
+        }))
     }
 
     async fn get_gc_safe_point(&self, _: Request<GetGcSafePointRequest>) -> Answer<GetGcSafePointResponse> {

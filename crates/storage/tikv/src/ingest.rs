@@ -13,6 +13,7 @@
 //! instead (see `raft_log`).
 
 mod job;
+mod placement;
 mod raft_log;
 
 use std::sync::Arc;
@@ -168,6 +169,7 @@ impl TikvIngest {
             self.engine.cluster.clone(),
             std::mem::take(&mut self.pieces),
             self.ts,
+            self.range.end.clone(),
             self.placed,
             self.stall_callback.clone(),
         );

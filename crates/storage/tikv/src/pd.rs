@@ -144,18 +144,36 @@ impl Pd {
         Ok(answer.stores)
     }
 
-    /// Asks PD to spread newly split regions across the stores. This is only an optimization.
-    pub(crate) async fn scatter(&self, region_ids: Vec<u64>) -> Result<()> {
+    /// Asks PD to move a new region to the stores that have received the fewest, and returns whether PD has agreed.
+    pub(crate) async fn scatter(&self, region_id: u64) -> Result<bool> {
         let request = pdpb::ScatterRegionRequest {
-            // Older PD versions ignore the list in `regions_id` and read only `region_id`.
-            region_id: region_ids.first().copied().unwrap_or_default(),
-            regions_id: region_ids,
+            regions_id: vec![region_id],
+            // The limit is meant for moving data, and the region is empty.
             skip_store_limit: true,
             ..Default::default()
         };
         let call = |mut c: PdClient<_>, r| async move { c.scatter_region(r).await };
-        let _: pdpb::ScatterRegionResponse = self.core.call("ScatterRegion", request, call).await?;
-        Ok(())
+        let answer: pdpb::ScatterRegionResponse = self.core.call("ScatterRegion", request, call).await?;
+        Ok(answer.finished_percentage == 100)
+    }
+
+    pub(crate) async fn is_scattering(&self, region_id: u64) -> Result<bool> {
+        let request = pdpb::GetOperatorRequest {
+            region_id,
+            ..Default::default()
+        };
+        let call = |mut c: PdClient<_>, r| async move {
+            let mut answer = c.get_operator(r).await?;
+            // This error means that the region has no operator, because it was well placed already.
+            if let Some(header) = &mut answer.get_mut().header {
+                header
+                    .error
+                    .take_if(|error| error.r#type() == pdpb::ErrorType::RegionNotFound);
+            }
+            Ok(answer)
+        };
+        let answer: pdpb::GetOperatorResponse = self.core.call("GetOperator", request, call).await?;
+        Ok(answer.desc == "scatter-region" && answer.status() == pdpb::OperatorStatus::Running)
     }
 
     pub(crate) async fn gc_safe_point(&self) -> Result<Timestamp> {

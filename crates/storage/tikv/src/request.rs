@@ -22,6 +22,8 @@ pub(crate) enum RequestClass {
     Waiting,
     /// A request that commits, rolls back or keeps alive a transaction, for which others may be waiting.
     Finishing,
+    /// A request to ingest SST files, which can stall the store's other writes.
+    Ingest,
     Other,
 }
 

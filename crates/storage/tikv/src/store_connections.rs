@@ -21,6 +21,8 @@ use crate::pd::Pd;
 use crate::request::RequestClass;
 use crate::transport::Channel;
 
+const INGESTS_PER_STORE: usize = 4;
+
 /// The address of one store and the connections to it.
 pub(crate) struct StoreConnection {
     pub id: u64,
@@ -36,6 +38,7 @@ pub(crate) struct StoreConnection {
     waits: Channel,
     /// The limits on the concurrent requests to the store, for backpressure.
     finishing_slots: Semaphore,
+    ingest_slots: Semaphore,
     other_slots: Semaphore,
 }
 
@@ -58,6 +61,7 @@ impl StoreConnection {
             next: AtomicUsize::new(0),
             waits: dialer.connect_lazy(&store.address)?,
             finishing_slots: Semaphore::new(options.requests_per_store.max(1)),
+            ingest_slots: Semaphore::new(INGESTS_PER_STORE),
             other_slots: Semaphore::new(options.requests_per_store.max(1)),
         })
     }
@@ -67,6 +71,7 @@ impl StoreConnection {
         match class {
             RequestClass::Waiting => None,
             RequestClass::Finishing => self.finishing_slots.acquire().await.ok(),
+            RequestClass::Ingest => self.ingest_slots.acquire().await.ok(),
             RequestClass::Other => self.other_slots.acquire().await.ok(),
         }
     }

@@ -13,7 +13,7 @@ use ilmenite_proto::errorpb;
 use ilmenite_proto::import_sstpb::{
     MultiIngestRequest, Pair, Range, SstMeta, WriteBatch, WriteRequest, write_request::Chunk,
 };
-use ilmenite_proto::kvrpcpb::{Context, SplitRegionRequest};
+use ilmenite_proto::kvrpcpb::Context;
 use ilmenite_proto::metapb::Peer;
 use ilmenite_proto::pairs::Pairs;
 use ilmenite_store::{Error, KeyRange, Result, StallCallback, Timestamp};
@@ -24,6 +24,7 @@ use crate::cluster::Cluster;
 use crate::key;
 use crate::metrics::METRICS;
 use crate::region::Region;
+use crate::request::RequestClass;
 use crate::retry_policy::RequestFailure;
 
 /// The timeout for writing one SST file. A store that exceeds it is treated as unreachable.
@@ -34,6 +35,8 @@ const INGEST_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) const JOB_TIME: Duration = Duration::from_secs(180);
 /// The maximum number of ingest attempts with the same SST files before the files are written again.
 const MAX_INGEST_ATTEMPTS: u32 = 20;
+/// The size from which the first pairs for a region are worth a region of their own.
+const MIN_PLACED_BYTES: usize = 4 << 20;
 
 /// The region that received the last pairs, and the number of bytes ingested into it since it was last split.
 #[derive(Default, Clone, Copy)]
@@ -60,6 +63,7 @@ pub(super) async fn run(
     cluster: Arc<Cluster>,
     pieces: Vec<PairChunk>,
     ts: Timestamp,
+    range_end: Bytes,
     mut placed: IngestPlacement,
     stall_callback: Option<StallCallback>,
 ) -> Result<IngestPlacement> {
@@ -70,15 +74,22 @@ pub(super) async fn run(
         stall_callback,
     };
     let mut backoff = Backoff::new("ingest", JOB_TIME);
-    let mut at = (0, 0);
+    let (mut at, mut placed_at) = ((0, 0), None);
     while at.0 < job.pieces.len() {
         job.cluster.check_open()?;
         job.cluster.check_may_ingest(ts).await?;
         let first = job.key(at);
         let mut region = job.cluster.regions.locate(&first, &mut backoff).await?;
-        if placed.region_id == region.id && placed.bytes >= job.cluster.options.ingest_region_bytes {
-            placed = IngestPlacement::default();
-            job.split(&region, first.clone(), &mut backoff).await;
+        let is_full =
+            placed.region_id == region.id && placed.bytes >= job.cluster.options.ingest_region_bytes;
+        let starts_region = placed.region_id != region.id
+            && placed_at != Some(at)
+            && job.bytes_between(at, job.up_to(at, &region)) >= MIN_PLACED_BYTES;
+        if is_full || starts_region {
+            (placed, placed_at) = (IngestPlacement::default(), Some(at));
+            job.cluster
+                .place(&KeyRange::new(first.clone(), range_end.clone()))
+                .await;
             region = job.cluster.regions.locate(&first, &mut backoff).await?;
         }
         let end = job.up_to(at, &region);
@@ -92,11 +103,7 @@ pub(super) async fn run(
                 bytes: 0,
             };
         }
-        placed.bytes += job
-            .between(at, end)
-            .iter()
-            .map(PairChunk::plain_bytes)
-            .sum::<usize>();
+        placed.bytes += job.bytes_between(at, end);
         at = end;
         // Reset the retry budget after each region that succeeds.
         backoff = Backoff::new("ingest", JOB_TIME);
@@ -182,41 +189,16 @@ impl IngestJob {
         end
     }
 
+    fn bytes_between(&self, from: PairPosition, end: PairPosition) -> usize {
+        self.between(from, end).iter().map(PairChunk::plain_bytes).sum()
+    }
+
     fn between(&self, from: PairPosition, end: PairPosition) -> Vec<PairChunk> {
         let part = |nth: usize| {
             let piece = &self.pieces[nth];
             piece.part(from.max((nth, 0)).1..end.min((nth, piece.plain_bytes())).1)
         };
         (from.0..end.0 + usize::from(end.1 > 0)).map(part).collect()
-    }
-
-    /// Splits the region at `at` and scatters the parts, so that the remaining pairs do not all accumulate in
-    /// one region. Failures are ignored.
-    async fn split(&self, region: &Region, at: Bytes, backoff: &mut Backoff) {
-        let request = SplitRegionRequest {
-            split_keys: vec![at],
-            ..SplitRegionRequest::default()
-        };
-        let timeout = self.cluster.options.call_timeout;
-        match self.cluster.send(region, request, timeout).await {
-            Ok(answer) => {
-                let ids = answer.regions.iter().map(|r| r.id).collect();
-                self.cluster
-                    .regions
-                    .learn_current(answer.regions, region.leader.store_id);
-                let cluster = self.cluster.clone();
-                let scatter = async move {
-                    if let Err(e) = cluster.pd.scatter(ids).await {
-                        tracing::debug!(error = %e, "scattering regions failed");
-                    }
-                };
-                self.cluster.in_background(scatter).await;
-            }
-            Err(failure) => {
-                let tried = self.cluster.react(region, &failure, backoff).await;
-                tracing::debug!(region = region.id, ?failure, ?tried, "splitting a region failed");
-            }
-        }
     }
 
     async fn ingest(
@@ -339,13 +321,15 @@ impl IngestJob {
         backoff: &mut Backoff,
     ) -> std::result::Result<(), RequestFailure> {
         let leader = region.leader.store_id;
+        let link = self
+            .cluster
+            .links
+            .get(leader)
+            .await
+            .map_err(RequestFailure::NotSent)?;
+        // The slot is retained during a backoff, so that a busy store slows all of this node's ingests.
+        let _slot = link.slot(RequestClass::Ingest).await;
         for _ in 0..MAX_INGEST_ATTEMPTS {
-            let link = self
-                .cluster
-                .links
-                .get(leader)
-                .await
-                .map_err(RequestFailure::NotSent)?;
             let mut request = Request::new(MultiIngestRequest {
                 context: Some(Context {
                     region_id: region.id,

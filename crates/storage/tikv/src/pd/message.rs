@@ -32,9 +32,9 @@ macro_rules! responses {
 
 requests! {
     GetRegionRequest ScanRegionsRequest GetStoreRequest GetAllStoresRequest ScatterRegionRequest
-    GetGcSafePointRequest UpdateGcSafePointRequest UpdateServiceGcSafePointRequest
+    GetOperatorRequest GetGcSafePointRequest UpdateGcSafePointRequest UpdateServiceGcSafePointRequest
 }
 responses! {
     GetRegionResponse ScanRegionsResponse GetStoreResponse GetAllStoresResponse ScatterRegionResponse
-    GetGcSafePointResponse UpdateGcSafePointResponse UpdateServiceGcSafePointResponse
+    GetOperatorResponse GetGcSafePointResponse UpdateGcSafePointResponse UpdateServiceGcSafePointResponse
 }

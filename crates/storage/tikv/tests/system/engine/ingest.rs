@@ -364,6 +364,51 @@ async fn ingest_splits_a_region_that_received_too_much_data() {
     assert!(fake.calls("ScatterRegion") > 3);
 }
 
+/// Ingests `bytes` under each of `count` prefixes concurrently, like the subtasks of a build.
+async fn ingest_ranges(s: &TikvStore, count: u8, bytes: usize) {
+    let (ts, value) = (s.ingest_timestamp().await.unwrap(), vec![b'v'; bytes / 64]);
+    let ingests = (0..count).map(async |range| {
+        let mut ingest = s.ingest(KeyRange::prefix(&[b'i', range]), ts).await.unwrap();
+        let mut batch = KvBatch::new();
+        (0..64).for_each(|row| batch.push(&[b'i', range, row], &value));
+        ingest.write(&batch).await.unwrap();
+        ingest.finish().await.unwrap();
+    });
+    futures::future::join_all(ingests).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_ingests_reach_all_stores_from_the_start() {
+    let fake = FakeCluster::start(3).await;
+    fake.world.lock().scatters = Some(Vec::new());
+    let s = fake.connect().await;
+    ingest_ranges(&s, 6, 1 << 20).await;
+    assert_eq!(fake.calls("SplitRegion"), 0);
+    fake.world.lock().ingest_leaders.clear();
+
+    ingest_ranges(&s, 6, 5 << 20).await;
+    let mut leaders = fake.world.lock().ingest_leaders.clone();
+    leaders.sort_unstable();
+    assert_eq!(leaders, [1, 1, 2, 2, 3, 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_ingests_into_one_store_are_limited() {
+    let fake = FakeCluster::start(1).await;
+    let (s, release) = (fake.connect().await, tokio_util::sync::CancellationToken::new());
+    fake.plan("MultiIngest", usize::MAX, FakeFault::Hold(release.clone()));
+    let watching = async {
+        while fake.calls("Write") < 10 || fake.calls("MultiIngest") < 4 {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        assert_eq!(fake.calls("MultiIngest"), 4);
+        release.cancel();
+    };
+    tokio::join!(ingest_ranges(&s, 10, 1 << 10), watching);
+    assert_eq!(fake.calls("MultiIngest"), 10);
+}
+
 /// While a job is being retried, writes block once the next job's buffer is full. This bounds memory use when
 /// a store is unavailable.
 #[tokio::test(flavor = "multi_thread")]
