@@ -87,9 +87,13 @@ pub(super) async fn run(
             && job.bytes_between(at, job.up_to(at, &region)) >= MIN_PLACED_BYTES;
         if is_full || starts_region {
             (placed, placed_at) = (IngestPlacement::default(), Some(at));
-            job.cluster
-                .place(&KeyRange::new(first.clone(), range_end.clone()))
-                .await;
+            let range = KeyRange::new(first.clone(), key::least_end(&region.end, &range_end));
+            let pairs = job
+                .between(at, job.up_to(at, &region))
+                .iter()
+                .map(PairChunk::len)
+                .sum();
+            job.cluster.place(&range, ts, pairs).await;
             region = job.cluster.regions.locate(&first, &mut backoff).await?;
         }
         let end = job.up_to(at, &region);

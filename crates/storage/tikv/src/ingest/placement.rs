@@ -1,29 +1,42 @@
 //! Gives the pairs of a large ingest a region of their own, and lets PD place it before any pair is written.
 //!
 //! The ranges of a job's ingests start out in one region, so all workers would otherwise write to the same stores.
-//! Scattering an empty region moves no data. All of this is only an optimization, so failures are logged and ignored.
+//! A range that has data already, such as the rows that a job rewrites in place, is left to PD's balancing, because
+//! scattering would move that data. All of this is only an optimization, so failures are logged and ignored.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ilmenite_proto::kvrpcpb::SplitRegionRequest;
-use ilmenite_store::{Error, KeyRange, Result};
+use ilmenite_store::{Error, KeyRange, KvBatch, Result, Scan, ScanOptions, Timestamp};
 
 use crate::backoff::{Backoff, BackoffReason};
 use crate::cluster::Cluster;
 use crate::key;
 use crate::region::Region;
+use crate::resolve::ReadView;
+use crate::scan::TikvScan;
 
 /// The time for splitting and scattering one region, after which the ingest uses the region as it is.
 const PLACEMENT_TIME: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The number of requests to scatter a region. PD refuses while the region lacks replicas or is being moved.
 const SCATTER_ATTEMPTS: u32 = 5;
+/// The number of keys up to which a range can count as empty. Writers add some to an index that is being built.
+const MAX_SCATTERED_KEYS: usize = 4096;
 
 impl Cluster {
-    /// Makes `range.start` the start of a region that ends at or before `range.end`, and scatters that region.
-    pub(super) async fn place(&self, range: &KeyRange) {
+    /// Makes `range.start` the start of a region that ends at or before `range.end`, and scatters that region, unless
+    /// the range has many keys at `ts` compared with the `pairs` that are about to be written.
+    pub(super) async fn place(self: &Arc<Self>, range: &KeyRange, ts: Timestamp, pairs: usize) {
         let placing = async {
+            if self
+                .has_keys(range, ts, (pairs / 8).clamp(1, MAX_SCATTERED_KEYS))
+                .await?
+            {
+                return Ok(());
+            }
             let mut backoff = Backoff::new("placing a region", PLACEMENT_TIME);
             self.split_off(range, &mut backoff).await?;
             self.scatter(&range.start, &mut backoff).await
@@ -35,6 +48,21 @@ impl Cluster {
         {
             tracing::warn!(%error, "cannot spread an ingest over the stores; continuing in the current region");
         }
+    }
+
+    async fn has_keys(self: &Arc<Self>, range: &KeyRange, ts: Timestamp, limit: usize) -> Result<bool> {
+        let options = ScanOptions {
+            key_only: true,
+            limit,
+            first_pairs: limit,
+            ..ScanOptions::default()
+        };
+        let mut scan = TikvScan::new(self.clone(), range.clone(), ts, options, ReadView::default());
+        let (mut keys, mut batch) = (0, KvBatch::new());
+        while scan.next_batch(&mut batch).await? {
+            keys += batch.len();
+        }
+        Ok(keys >= limit)
     }
 
     async fn split_off(&self, range: &KeyRange, backoff: &mut Backoff) -> Result<()> {

@@ -384,12 +384,17 @@ async fn large_ingests_reach_all_stores_from_the_start() {
     let s = fake.connect().await;
     ingest_ranges(&s, 6, 1 << 20).await;
     assert_eq!(fake.calls("SplitRegion"), 0);
+    s.delete_range(KeyRange::prefix(b"i")).await.unwrap();
     fake.world.lock().ingest_leaders.clear();
 
     ingest_ranges(&s, 6, 5 << 20).await;
     let mut leaders = fake.world.lock().ingest_leaders.clone();
     leaders.sort_unstable();
     assert_eq!(leaders, [1, 1, 2, 2, 3, 3]);
+
+    // Rewriting the same keys does not move their regions.
+    ingest_ranges(&s, 6, 5 << 20).await;
+    assert_eq!(fake.calls("ScatterRegion"), 6);
 }
 
 #[tokio::test(flavor = "multi_thread")]
