@@ -33,11 +33,7 @@ pub(crate) struct RangeDeletions {
     /// The ranges that wait for the next sweep.
     waiting: Mutex<Vec<KeyRange>>,
     /// The ranges that have been swept and not deleted yet, with the time of their sweep. A sweep holds the lock.
-    swept: tokio::sync::Mutex<Vec<(Instant, HashSet<(Bytes, Bytes)>)>>,
-}
-
-fn bounds(range: &KeyRange) -> (Bytes, Bytes) {
-    (range.start.clone(), range.end.clone())
+    swept: tokio::sync::Mutex<Vec<(Instant, HashSet<KeyRange>)>>,
 }
 
 impl Cluster {
@@ -61,7 +57,7 @@ impl Cluster {
         }
         for (_, swept) in self.deletions.swept.lock().await.iter_mut() {
             for range in &ranges {
-                swept.remove(&bounds(range));
+                swept.remove(range);
             }
         }
         Ok(())
@@ -73,7 +69,7 @@ impl Cluster {
         self.deletions.waiting.lock().extend_from_slice(own);
         let mut swept = self.deletions.swept.lock().await;
         swept.retain(|(at, ranges)| at.elapsed() < SWEEP_LIFE && !ranges.is_empty());
-        let is_new = |range: &KeyRange| swept.iter().all(|(_, ranges)| !ranges.contains(&bounds(range)));
+        let is_new = |range: &KeyRange| swept.iter().all(|(_, ranges)| !ranges.contains(range));
         if !own.iter().any(is_new) {
             self.deletions.waiting.lock().retain(is_new);
             return Ok(());
@@ -88,7 +84,7 @@ impl Cluster {
         let wanted = |lock: &LockInfo| loses_its_primary(lock) || is_deleted_ingest(lock);
         self.resolve_left(&mut vec![KeyRange::default()], self.timestamp().await?, wanted)
             .await?;
-        swept.push((Instant::now(), ranges.iter().map(bounds).collect()));
+        swept.push((Instant::now(), ranges.iter().cloned().collect()));
         Ok(())
     }
 

@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use ilmenite_proto::debugpb::{GetRegionPropertiesRequest, RegionSizeRequest};
 use ilmenite_proto::kvrpcpb::ScanRequest;
@@ -37,10 +36,12 @@ const SIZE_LIFE: Duration = Duration::from_secs(10);
 const MEASUREMENT_DELAY: Duration = Duration::from_millis(200);
 const MAX_CACHED_SIZES: usize = 10_000;
 
-/// The sizes of the ranges that have more regions than a statement asks for their sizes. Each has the time at which it
-/// is due to be measured again, or `None` while that is in progress.
+/// The sizes of the ranges that have more regions than a statement asks for their sizes.
 #[derive(Default)]
-pub(crate) struct SizeCache(Mutex<HashMap<(Bytes, Bytes), (RangeSize, Option<Instant>)>>);
+pub(crate) struct SizeCache(Mutex<HashMap<KeyRange, CachedSize>>);
+
+/// A size, and the time at which it is due to be measured again, or `None` while that is in progress.
+type CachedSize = (RangeSize, Option<Instant>);
 
 #[derive(Default, Clone, Copy)]
 struct RegionSizeEstimate {
@@ -67,8 +68,7 @@ impl Cluster {
     /// Implements `Store::approximate_size`. The first estimate of a large range covers only its first regions. A
     /// background task then measures the whole range, and again whenever an outdated size is used.
     pub(crate) async fn approximate_size(self: &Arc<Self>, range: &KeyRange) -> Result<RangeSize> {
-        let id = (range.start.clone(), range.end.clone());
-        if let Some((size, due)) = self.sizes.0.lock().get_mut(&id) {
+        if let Some((size, due)) = self.sizes.0.lock().get_mut(range) {
             if due.take_if(|due| *due <= Instant::now()).is_some() {
                 self.measure_in_background(range.clone());
             }
@@ -81,7 +81,7 @@ impl Cluster {
             if sizes.len() >= MAX_CACHED_SIZES {
                 sizes.clear();
             }
-            if sizes.insert(id, (size, None)).is_none() {
+            if sizes.insert(range.clone(), (size, None)).is_none() {
                 self.measure_in_background(range.clone());
             }
         }
@@ -100,7 +100,7 @@ impl Cluster {
                     None
                 }
             };
-            if let Some(entry) = cluster.sizes.0.lock().get_mut(&(range.start, range.end)) {
+            if let Some(entry) = cluster.sizes.0.lock().get_mut(&range) {
                 let due = Instant::now() + SIZE_LIFE.max(100 * began.elapsed());
                 *entry = (measured.unwrap_or(entry.0), Some(due));
             }
