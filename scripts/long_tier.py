@@ -58,8 +58,10 @@ SLICES = [
     Slice(
         "rolling-upgrade",
         commands=(
-            'export ILMENITE_PREVIOUS && ILMENITE_PREVIOUS=${ILMENITE_PREVIOUS:-$(scripts/previous-binary)} && '
-            "scripts/timed-tests --locked -p ilmenite --test system -- --test-threads=1 rolling_upgrade::",
+            (
+                "export ILMENITE_PREVIOUS && ILMENITE_PREVIOUS=${ILMENITE_PREVIOUS:-$(scripts/previous-binary)} && "
+                "scripts/timed-tests --locked -p ilmenite --test system -- --test-threads=1 rolling_upgrade::"
+            ),
         ),
     ),
     Slice("recovery", modules("backup", "import", "point_in_time", "shipping", "upgrade")),
