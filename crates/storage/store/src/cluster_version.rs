@@ -1,7 +1,7 @@
 //! Defines the *cluster version*: one number that determines which stored formats and protocols every node, worker,
 //! store and standby of a cluster may use.
 //!
-//! A program runs at any version in [`VERSIONS`], and writes only what that version enables. It can therefore run
+//! A program supports every version in [`VERSIONS`], and writes only the current one's formats. It can therefore run
 //! together with an older program, and be replaced by one. `ADMIN FINALIZE UPGRADE` raises the version once all
 //! members support it, and older programs then refuse to start.
 //!

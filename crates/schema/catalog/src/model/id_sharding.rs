@@ -1,7 +1,7 @@
 //! Spreads generated ids over the key space, so that inserts do not all go to a table's last region.
 //!
 //! A sharded id consists of a random *shard* in its high bits, and a *counter value* in its low bits. The table's
-//! counter stays at or above the counter value of every stored id, so a new id is unique whatever its shard.
+//! counter is never below the counter value of a stored id, so a new id is unique regardless of its shard.
 
 use ilmenite_base::rng;
 use ilmenite_types::{FieldFlags, TypeCode};

@@ -1,4 +1,4 @@
-//! Tests what statements cost on a cluster, and how they behave under contention and stalls. The nodes run on the fake
+//! Tests the cost of statements on a cluster, and their behaviour under contention and stalls. The nodes use the fake
 //! TiKV with a paused clock, so the results do not depend on the machine.
 
 mod cluster;

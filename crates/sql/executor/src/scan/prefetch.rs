@@ -2,7 +2,7 @@
 //! rows of an index join. A cursor then takes each range's entries from here.
 //!
 //! Nothing here waits for a lock. Prefetching ends at the first range that is long or blocked, which the cursor reads
-//! by itself. A locking scan therefore holds no lock beyond the key that it waits for.
+//! by itself. A locking scan therefore holds no lock on keys after the awaited key.
 
 use ahash::AHashMap;
 use bytes::Bytes;
