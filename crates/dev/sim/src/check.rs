@@ -69,7 +69,12 @@ pub async fn indexes_equal_tables(sim: &Sim) {
 /// Waits for all jobs to finish after fault injection has stopped. Reports a violation and returns false on
 /// timeout.
 pub async fn jobs_end(sim: &Arc<Sim>) -> bool {
-    wait_for_jobs(sim, JOBS_END).await;
+    wait_for_jobs(sim, JOBS_END / 2).await;
+    // A speed limit alone can make the rewrite of a table with many indexes take longer.
+    if let Some(node) = sim.nodes().first() {
+        jobs::lift_speed_limits(sim, node).await;
+    }
+    wait_for_jobs(sim, JOBS_END / 2).await;
     let stuck = live_jobs(sim);
     for job in &stuck {
         sim.violation(format!("JOB STUCK: {}", outline(job)));

@@ -284,6 +284,21 @@ pub async fn resume_all(sim: &Sim, node: &Node) {
     }
 }
 
+pub async fn lift_speed_limits(sim: &Sim, node: &Node) {
+    for job in live_jobs(sim) {
+        if job.reorg.max_write_speed > 0 {
+            let change = JobChange {
+                max_write_speed_bytes: Some(0),
+                ..JobChange::default()
+            };
+            let lifted = node.ddl.alter(job.id, change).await;
+            sim.world
+                .log
+                .note(|| format!("speed limit of job {} lifted: {lifted:?}", job.id));
+        }
+    }
+}
+
 /// Returns the standard job settings: sorting through object storage, with full verification.
 pub fn plain_settings() -> JobSettings {
     JobSettings {
