@@ -88,6 +88,7 @@ impl FakeClusterState {
 pub async fn connect_in_process(world: &SharedClusterState, options: TikvOptions) -> Arc<TikvStore> {
     let options = TikvOptions {
         transport: Some(Arc::new(Transport(world.clone()))),
+        batches_requests: false,
         ..options
     };
     Arc::new(

@@ -414,6 +414,7 @@ pub fn options() -> TikvOptions {
         heartbeat_interval: Duration::from_millis(400),
         // The tests run GC rounds explicitly.
         gc: false,
+        batches_requests: false,
         ..TikvOptions::default()
     }
 }

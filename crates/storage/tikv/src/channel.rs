@@ -103,6 +103,11 @@ impl Dialer {
         })
     }
 
+    /// Returns the runtime that serves the connections of `connect_lazy`.
+    pub(crate) fn runtime(&self) -> Handle {
+        self.usual.clone()
+    }
+
     /// Returns a channel that connects on first use and reconnects after a failure. `address` is HOST:PORT,
     /// with or without a scheme.
     pub(crate) fn connect_lazy(&self, address: &str) -> Result<Channel> {

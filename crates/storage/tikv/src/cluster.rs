@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tonic::{Request, Status};
+use tonic::Status;
 
 use crate::backoff::Backoff;
 use crate::channel::{Dialer, is_connect_error, text};
@@ -149,10 +149,8 @@ impl Cluster {
             );
             return Err(RequestFailure::NotSent(Error::Unavailable(full)));
         };
-        let mut call = Request::new(request);
-        call.set_timeout(timeout);
         let began = Instant::now();
-        let mut call = pin!(Q::call(link.tikv(class, is_of_build), call));
+        let mut call = pin!(link.call(request, is_of_build, timeout));
         let answer = match tokio::time::timeout(timeout.min(SUSPECT_AFTER), &mut call).await {
             Ok(answer) => Some(answer),
             Err(_) => tokio::select! {
@@ -163,13 +161,12 @@ impl Cluster {
         };
         let count = |outcome: &str| METRICS.requests.with_label_values(&[Q::NAME, outcome]).inc();
         match answer {
-            Some(Ok(answer)) => {
+            Some(Ok(mut answer)) => {
                 let took = began.elapsed().as_secs_f64();
                 METRICS
                     .request_seconds
                     .with_label_values(&[Q::NAME])
                     .observe(took);
-                let mut answer = answer.into_inner();
                 match Q::take_region_error(&mut answer) {
                     Some(e) => {
                         count("region_error");

@@ -14,7 +14,6 @@ use ilmenite_proto::metapb::Peer;
 
 use crate::cluster::Cluster;
 use crate::region::Region;
-use crate::request::RequestClass;
 
 /// The time that a request waits before the followers are probed. It exceeds the store's longest lock wait of
 /// one second.
@@ -49,12 +48,7 @@ impl Cluster {
             version: self.pd.last_timestamp().0,
         };
         let link = self.links.get(peer.store_id).await.ok()?;
-        let answer = link
-            .tikv(RequestClass::Other, false)
-            .kv_get(request)
-            .await
-            .ok()?
-            .into_inner();
+        let answer = link.tikv().kv_get(request).await.ok()?.into_inner();
         match answer.region_error {
             // The read succeeded, so this peer is the leader.
             None => Some(peer.store_id),

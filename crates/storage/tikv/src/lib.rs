@@ -4,7 +4,7 @@
 //! The lower layers route requests:
 //! - `channel`: gRPC connections, with or without TLS. `transport`: their replacement in a simulation.
 //! - `pd`: timestamps, and the locations of regions and stores.
-//! - `store_connections`: the connections to each store.
+//! - `store_connections`: the connections to each store. `command_stream`: small requests on a shared stream.
 //! - `region`: the region cache.
 //! - `request` and `retry_policy`: a single request to a region, and the retry policy for each kind of
 //!   failure.
@@ -28,6 +28,7 @@ mod backoff;
 mod change_feed;
 mod channel;
 mod cluster;
+mod command_stream;
 mod commit;
 mod coprocessor;
 mod gc;

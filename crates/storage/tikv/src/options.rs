@@ -30,6 +30,8 @@ pub struct TikvOptions {
     /// The maximum number of concurrent reads, and of concurrent commits, to one store. Further requests wait in the
     /// client.
     pub requests_per_store: usize,
+    /// Whether small requests share a stream to each store. A test disables it to delay or fail them individually.
+    pub batches_requests: bool,
     /// The number of connections to each store.
     pub channels_per_store: usize,
     /// The maximum number of concurrent region requests per operation.
@@ -43,8 +45,8 @@ pub struct TikvOptions {
     /// The maximum age of a transaction. An older transaction is aborted: its locks expire, and it no longer
     /// blocks garbage collection.
     pub max_transaction_age: Duration,
-    /// Whether this node takes part in advancing the GC safe point. Disable it if another component runs
-    /// garbage collection.
+    /// Whether this node takes part in advancing the GC safe point, and in placing the cluster's own keys. Disable it
+    /// if the cluster belongs to another program.
     pub gc: bool,
     /// The time for which old versions stay readable. It is also the time between two garbage collection
     /// rounds.
@@ -74,6 +76,7 @@ impl Default for TikvOptions {
             lock_ttl: Duration::from_secs(8),
             heartbeat_interval: Duration::from_millis(2500),
             requests_per_store: 256,
+            batches_requests: true,
             channels_per_store: 2,
             concurrency: 16,
             max_transaction_bytes: 128 << 20,

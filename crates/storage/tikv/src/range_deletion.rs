@@ -14,7 +14,6 @@ use tonic::{Code, Request};
 
 use crate::backoff::{Backoff, BackoffReason};
 use crate::cluster::Cluster;
-use crate::request::RequestClass;
 use crate::resolve::is_pessimistic;
 use crate::store_connections::is_row_store;
 use crate::store_message::readable;
@@ -116,7 +115,7 @@ impl Cluster {
             ..UnsafeDestroyRangeRequest::default()
         });
         request.set_timeout(DESTROY_TIMEOUT);
-        let mut client = link.tikv(RequestClass::Other, false);
+        let mut client = link.tikv();
         let asked = tokio::time::timeout(DESTROY_TIMEOUT, client.unsafe_destroy_range(request));
         let answer = match asked.await {
             Err(_) => return Err("the request to delete the range timed out".into()),

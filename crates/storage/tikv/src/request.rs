@@ -2,10 +2,13 @@
 
 use std::future::Future;
 
+use futures::future::Either;
 use ilmenite_proto::tikvpb::tikv_client::TikvClient;
 use ilmenite_proto::{coprocessor, errorpb, kvrpcpb};
+use prost::Message;
 use tonic::{Request, Response, Status};
 
+use crate::command_stream::{Command, Reply};
 use crate::transport::Channel;
 
 /// The default request source, used for requests from SQL statements.
@@ -14,6 +17,10 @@ pub(crate) const OF_STATEMENTS: &str = "ilmenite";
 /// throttle as background work. `ddl` is TiDB's task type for index builds, so a resource group's
 /// `BACKGROUND = (TASK_TYPES = 'ddl')` setting also applies to Ilmenite's builds.
 pub(crate) const OF_BUILDS: &str = "internal_ilmenite_ddl";
+
+/// The limits of a request on the shared stream, where a large request or reply would delay the others.
+const MAX_COMMAND_BYTES: usize = 64 << 10;
+const MAX_COMMAND_VALUES: usize = 16;
 
 /// The kinds of request that must not be able to hold up each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,10 +47,21 @@ pub(crate) trait RegionRequest: Clone + Send + Sync + 'static {
         client: TikvClient<Channel>,
         request: Request<Self>,
     ) -> impl Future<Output = Result<Response<Self::Response>, Status>> + Send;
+
+    /// Converts the request into a command for the shared stream, or returns it if it needs a call of its own.
+    fn into_command(self) -> Either<Command, Self> {
+        Either::Right(self)
+    }
+
+    fn response_of(_reply: Reply) -> Option<Self::Response> {
+        None
+    }
 }
 
+/// Implements `RegionRequest`. A request that can be a command names its variant, and a function that counts the
+/// values in its reply.
 macro_rules! region_requests {
-    ($package:ident, $class:expr; $($request:ident $response:ident $method:ident $name:literal)+) => { $(
+    ($package:ident, $class:expr; $($request:ident $response:ident $method:ident $name:literal $([$command:ident $values:expr])?)+) => { $(
         impl RegionRequest for $package::$request {
             type Response = $package::$response;
             const NAME: &'static str = $name;
@@ -70,6 +88,20 @@ macro_rules! region_requests {
             ) -> Result<Response<Self::Response>, Status> {
                 client.$method(request).await
             }
+
+            $(fn into_command(self) -> Either<Command, Self> {
+                match $values(&self) <= MAX_COMMAND_VALUES && self.encoded_len() <= MAX_COMMAND_BYTES {
+                    true => Either::Left(Command::$command(self)),
+                    false => Either::Right(self),
+                }
+            }
+
+            fn response_of(reply: Reply) -> Option<Self::Response> {
+                match reply {
+                    Reply::$command(response) => Some(response),
+                    _ => None,
+                }
+            })?
         }
     )+ };
 }
@@ -81,8 +113,8 @@ region_requests! {
 
 region_requests! {
     kvrpcpb, |_| RequestClass::Other;
-    GetRequest GetResponse kv_get "KvGet"
-    BatchGetRequest BatchGetResponse kv_batch_get "KvBatchGet"
+    GetRequest GetResponse kv_get "KvGet" [Get |_| 1]
+    BatchGetRequest BatchGetResponse kv_batch_get "KvBatchGet" [BatchGet |request: &Self| request.keys.len()]
     ScanRequest ScanResponse kv_scan "KvScan"
     ScanLockRequest ScanLockResponse kv_scan_lock "KvScanLock"
     SplitRegionRequest SplitRegionResponse split_region "SplitRegion"
@@ -91,12 +123,12 @@ region_requests! {
 
 region_requests! {
     kvrpcpb, |_| RequestClass::Finishing;
-    PrewriteRequest PrewriteResponse kv_prewrite "KvPrewrite"
-    CommitRequest CommitResponse kv_commit "KvCommit"
-    BatchRollbackRequest BatchRollbackResponse kv_batch_rollback "KvBatchRollback"
-    PessimisticRollbackRequest PessimisticRollbackResponse kv_pessimistic_rollback "KVPessimisticRollback"
-    TxnHeartBeatRequest TxnHeartBeatResponse kv_txn_heart_beat "KvTxnHeartBeat"
-    CheckTxnStatusRequest CheckTxnStatusResponse kv_check_txn_status "KvCheckTxnStatus"
+    PrewriteRequest PrewriteResponse kv_prewrite "KvPrewrite" [Prewrite |_| 0]
+    CommitRequest CommitResponse kv_commit "KvCommit" [Commit |_| 0]
+    BatchRollbackRequest BatchRollbackResponse kv_batch_rollback "KvBatchRollback" [BatchRollback |_| 0]
+    PessimisticRollbackRequest PessimisticRollbackResponse kv_pessimistic_rollback "KVPessimisticRollback" [PessimisticRollback |_| 0]
+    TxnHeartBeatRequest TxnHeartBeatResponse kv_txn_heart_beat "KvTxnHeartBeat" [TxnHeartBeat |_| 0]
+    CheckTxnStatusRequest CheckTxnStatusResponse kv_check_txn_status "KvCheckTxnStatus" [CheckTxnStatus |_| 0]
     CheckSecondaryLocksRequest CheckSecondaryLocksResponse kv_check_secondary_locks "KvCheckSecondaryLocks"
     ResolveLockRequest ResolveLockResponse kv_resolve_lock "KvResolveLock"
 }
@@ -110,5 +142,5 @@ fn class_of_lock(request: &kvrpcpb::PessimisticLockRequest) -> RequestClass {
 
 region_requests! {
     kvrpcpb, class_of_lock;
-    PessimisticLockRequest PessimisticLockResponse kv_pessimistic_lock "KvPessimisticLock"
+    PessimisticLockRequest PessimisticLockResponse kv_pessimistic_lock "KvPessimisticLock" [PessimisticLock |request: &Self| request.mutations.len()]
 }

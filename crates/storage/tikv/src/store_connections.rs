@@ -3,7 +3,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
+use futures::future::Either;
 use ilmenite_base::background;
 use ilmenite_proto::cdcpb::change_data_client::ChangeDataClient;
 use ilmenite_proto::debugpb::debug_client::DebugClient;
@@ -14,11 +16,13 @@ use ilmenite_store::{Error, Result};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
+use tonic::{Request, Response, Status};
 
 use crate::channel::{Dialer, MAX_MESSAGE_BYTES};
+use crate::command_stream::CommandStream;
 use crate::options::TikvOptions;
 use crate::pd::Pd;
-use crate::request::RequestClass;
+use crate::request::{RegionRequest, RequestClass};
 use crate::transport::Channel;
 
 const INGESTS_PER_STORE: usize = 4;
@@ -36,6 +40,8 @@ pub(crate) struct StoreConnection {
     next: AtomicUsize,
     /// A separate connection for lock waits, because a store limits the concurrent calls on each connection.
     waits: Channel,
+    /// The streams for small requests, and for those that may wait. They are absent if requests are not batched.
+    streams: Option<[CommandStream; 2]>,
     /// The limits on the concurrent requests to the store, for backpressure.
     finishing_slots: Semaphore,
     ingest_slots: Semaphore,
@@ -51,7 +57,12 @@ impl StoreConnection {
             true => &store.address,
             false => &store.peer_address,
         };
+        let waits = dialer.connect_lazy(&store.address)?;
+        let stream = |channel: &Channel| CommandStream::new(channel.clone(), dialer.runtime());
         Ok(StoreConnection {
+            streams: options
+                .batches_requests
+                .then(|| [stream(&channels[0]), stream(&waits)]),
             id: store.id,
             address: store.address.clone(),
             channels,
@@ -59,7 +70,7 @@ impl StoreConnection {
             background: dialer.connect_background(&store.address)?,
             background_import: dialer.connect_background(import)?,
             next: AtomicUsize::new(0),
-            waits: dialer.connect_lazy(&store.address)?,
+            waits,
             finishing_slots: Semaphore::new(options.requests_per_store.max(1)),
             ingest_slots: Semaphore::new(INGESTS_PER_STORE),
             other_slots: Semaphore::new(options.requests_per_store.max(1)),
@@ -81,18 +92,45 @@ impl StoreConnection {
         self.channels[i].clone()
     }
 
-    /// Returns a gRPC client for the store. The client uses the separate connection for background work if
-    /// the request belongs to an index build (`is_of_build`) and the caller is a background thread, because
-    /// no statement then waits for the response. Lock and commit requests never set `is_of_build`.
-    pub(crate) fn tikv(&self, class: RequestClass, is_of_build: bool) -> TikvClient<Channel> {
-        let channel = match is_of_build && background::is_background_thread() {
+    /// Sends a request once. The caller must stop waiting after `timeout`.
+    ///
+    /// The request uses the separate connection for background work if it belongs to an index build (`is_of_build`)
+    /// and the caller is a background thread, because no statement then waits for the response. Lock and commit
+    /// requests never set `is_of_build`.
+    pub(crate) async fn call<Q: RegionRequest>(
+        &self,
+        request: Q,
+        is_of_build: bool,
+        timeout: Duration,
+    ) -> std::result::Result<Q::Response, Status> {
+        let is_background = is_of_build && background::is_background_thread();
+        let waits = request.class() == RequestClass::Waiting;
+        let request = match self.streams.as_ref().filter(|_| !is_background) {
+            None => request,
+            Some(streams) => match request.into_command() {
+                Either::Right(request) => request,
+                Either::Left(command) => {
+                    let reply = streams[usize::from(waits)].call(command).await?;
+                    let mismatch =
+                        || Status::internal(format!("the reply to {} is of another kind", Q::NAME));
+                    return reply.and_then(Q::response_of).ok_or_else(mismatch);
+                }
+            },
+        };
+        let channel = match is_background {
             true => self.background.clone(),
-            false if class == RequestClass::Waiting => self.waits.clone(),
+            false if waits => self.waits.clone(),
             false => self.channel(),
         };
-        TikvClient::new(channel)
-            .max_decoding_message_size(MAX_MESSAGE_BYTES)
-            .max_encoding_message_size(MAX_MESSAGE_BYTES)
+        let mut request = Request::new(request);
+        request.set_timeout(timeout);
+        Box::pin(Q::call(tikv_client(channel), request))
+            .await
+            .map(Response::into_inner)
+    }
+
+    pub(crate) fn tikv(&self) -> TikvClient<Channel> {
+        tikv_client(self.channel())
     }
 
     pub(crate) fn debug(&self) -> DebugClient<Channel> {
@@ -108,6 +146,12 @@ impl StoreConnection {
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES)
     }
+}
+
+fn tikv_client(channel: Channel) -> TikvClient<Channel> {
+    TikvClient::new(channel)
+        .max_decoding_message_size(MAX_MESSAGE_BYTES)
+        .max_encoding_message_size(MAX_MESSAGE_BYTES)
 }
 
 /// Returns whether the store is a TiKV row store that has not been removed. Ilmenite does not use TiFlash

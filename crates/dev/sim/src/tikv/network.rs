@@ -75,6 +75,7 @@ impl Network {
         let network = self.clone();
         let options = TikvOptions {
             transport: Some(Arc::new(Connection { network, killed })),
+            batches_requests: false,
             gc: false,
             store_timeout: Duration::from_secs(1),
             ..TikvOptions::default()
