@@ -110,11 +110,12 @@ impl<'r> ScanLock<'r> {
     }
 
     /// Locks all keys without waiting, and returns their values. Otherwise it locks nothing, and returns a key
-    /// that is locked or has changed after `ts`.
+    /// that is locked or has changed after `ts`. See `LockRequest::were_free`.
     pub(crate) async fn try_keys(
         &self,
         keys: &[Bytes],
         ts: Timestamp,
+        were_free: bool,
     ) -> Result<std::result::Result<LockedKeys, Bytes>> {
         let mut kind = self.kind;
         if self.statement.holds_ranges && self.scan.raw_slot.is_none() && self.escalate(keys).await? {
@@ -124,6 +125,7 @@ impl<'r> ScanLock<'r> {
         let request = LockRequest {
             for_update_ts: ts,
             skips_locked: self.skips_locked(),
+            were_free,
             ..self.locker().request(keys.to_vec(), kind, Duration::ZERO)
         };
         match self.locker().lock(request).await {

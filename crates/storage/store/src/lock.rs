@@ -42,6 +42,9 @@ pub struct LockRequest {
     /// Whether the caller goes on to other keys if these are locked. `Store::contended_keys` may then report the keys
     /// while the request is still in progress.
     pub skips_locked: bool,
+    /// Whether the keys were free at some time during the caller's statement. A request that does not wait may then
+    /// fail without checking that the holder of a lock is still alive.
+    pub were_free: bool,
     pub deadlock_cost: DeadlockCost,
 }
 

@@ -91,12 +91,11 @@ async fn finished_jobs(nodes: usize, consumers: usize) -> usize {
 #[tokio::test(start_paused = true)]
 async fn skip_locked_queue_scales_with_its_consumers() {
     let alone = finished_jobs(1, 1).await;
-    // Consumers on different nodes often request the same row.
-    for (nodes, speedup) in [(1, 6), (4, 3)] {
+    for nodes in [1, 4] {
         let together = finished_jobs(nodes, 16).await;
         println!("1 consumer: {alone} jobs; 16 consumers on {nodes} nodes: {together} jobs");
         assert!(
-            together >= speedup * alone,
+            together >= 6 * alone,
             "{together} on {nodes} nodes, against {alone}"
         );
     }

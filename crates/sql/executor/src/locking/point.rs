@@ -12,7 +12,8 @@ impl ScanLock<'_> {
     pub(crate) async fn lock_keys(&self, keys: &[Bytes]) -> Result<LockedKeys> {
         // A remote store needs only one request if the request itself waits.
         let tries_first = keys.len() > 1 || self.rt.env.store.has_range_locks();
-        let locked = if tries_first && let Ok(mut locked) = self.try_keys(keys, Timestamp::MAX).await? {
+        let locked = if tries_first && let Ok(mut locked) = self.try_keys(keys, Timestamp::MAX, false).await?
+        {
             if locked.values.contains(&None) {
                 self.leave_gap_locks(keys, &mut locked).await?;
             }

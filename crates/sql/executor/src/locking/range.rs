@@ -31,6 +31,9 @@ const PREVIEW_BYTES: usize = 256 << 10;
 const PREVIEW_GROWTH: usize = 8;
 /// The number of entries that a trusted preview reads in addition, because they may be locked.
 const SKIPPED_ENTRIES: usize = 128;
+/// The number of further entries that SKIP LOCKED tries before it asks again which are locked. A try takes one round
+/// trip, whereas the answer is outdated after its two.
+const CONFLICTS_PER_CHECK: u32 = 8;
 
 /// A row or an index entry.
 #[derive(Default, Clone)]
@@ -79,6 +82,8 @@ pub(crate) struct LockingCursor {
     is_preview_complete: bool,
     /// The locks that were acquired by waiting, and that are released unless the next step needs them.
     awaited: Vec<Bytes>,
+    /// If the locked entries have been dropped from the preview, the number of conflicts since then.
+    conflicts_since_check: Option<u32>,
 }
 
 impl LockingCursor {
@@ -94,6 +99,7 @@ impl LockingCursor {
             fetch_size: FetchSize::default(),
             is_preview_complete: false,
             awaited: Vec::new(),
+            conflicts_since_check: None,
         }
     }
 
@@ -203,7 +209,7 @@ impl LockingCursor {
         {
             predict_filter(&mut entries, &*predicate, view, lock).await?;
         }
-        self.preview = entries.into();
+        (self.preview, self.conflicts_since_check) = (entries.into(), None);
         // An awaited key that no longer exists gets a step of its own, so that it cannot block the scan again.
         let is_next = |key: &&Bytes| {
             self.rest.contains(key)
@@ -347,7 +353,10 @@ impl LockingCursor {
             if !lock.statement.holds_ranges {
                 keys.extend(entries.iter().map(|entry| entry.key.clone()));
             }
-            let blocked = match lock.try_keys(&keys, ts).await? {
+            let blocked = match lock
+                .try_keys(&keys, ts, self.conflicts_since_check.is_some())
+                .await?
+            {
                 Ok(locked) => {
                     let with_rows = entries.iter_mut().filter(|entry| entry.row_key.is_some());
                     with_rows
@@ -373,7 +382,14 @@ impl LockingCursor {
     ) -> Result<()> {
         if lock.trusts_preview() {
             self.advance_past(&self.span_through(&entry));
-            return self.drop_locked_entries(lock).await;
+            match &mut self.conflicts_since_check {
+                Some(conflicts) if *conflicts < CONFLICTS_PER_CHECK => *conflicts += 1,
+                _ => {
+                    self.drop_locked_entries(lock).await?;
+                    self.conflicts_since_check = Some(0);
+                }
+            }
+            return Ok(());
         }
         // Only an index entry may be held while its row is awaited, because that is InnoDB's lock order.
         let others: Vec<Bytes> = self.awaited.extract_if(.., |held| *held != entry).collect();

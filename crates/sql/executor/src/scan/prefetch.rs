@@ -181,7 +181,7 @@ impl TableAccess<'_> {
                 None => rt.snapshot().batch_get(&keys).await?,
                 Some(lock) => {
                     keys.extend(group.iter().flatten().map(|entry| entry.key.clone()));
-                    let Ok(mut locked) = lock.try_keys(&keys, ts).await? else {
+                    let Ok(mut locked) = lock.try_keys(&keys, ts, false).await? else {
                         break;
                     };
                     self.prefetched.acquired.append(&mut locked.acquired);

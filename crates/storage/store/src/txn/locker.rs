@@ -137,6 +137,7 @@ impl Locker {
             kind,
             keep_on_conflict: false,
             skips_locked: false,
+            were_free: false,
             deadlock_cost: DeadlockCost::Rollback {
                 rows_written: state.rows_written,
                 fails_client: !state.is_autocommit,

@@ -37,6 +37,7 @@ pub(super) struct LockParams {
     pub kind: LockKind,
     pub for_update_ts: Timestamp,
     pub keep_on_conflict: bool,
+    pub were_free: bool,
     pub wait: Duration,
     pub began: Instant,
 }
@@ -51,6 +52,7 @@ impl LockParams {
         LockParams {
             for_update_ts,
             keep_on_conflict: request.keep_on_conflict,
+            were_free: request.were_free,
             wait: request.wait,
             ..LockParams::no_wait(kind)
         }
@@ -62,6 +64,7 @@ impl LockParams {
             kind,
             for_update_ts: Timestamp::MAX,
             keep_on_conflict: false,
+            were_free: false,
             wait: Duration::ZERO,
             began: Instant::now(),
         }
@@ -364,6 +367,9 @@ impl<'e> LockAcquisition<'e> {
                 .await;
             let stuck = Error::LocksLost("an earlier lock of the transaction cannot be released".into());
             return self.backoff.wait(BackoffReason::Lock, "lock", stuck).await;
+        }
+        if self.params.were_free {
+            self.params.check_may_wait(&locks[0])?;
         }
         if shared {
             return engine.wait_for_sharers(txn, locks, self.params).await;
