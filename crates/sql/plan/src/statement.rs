@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ilmenite_error::Error;
 use ilmenite_expr::{Comparer, Expr, Op, ParameterTypes, StoredFunctionCall};
+use ilmenite_types::FieldFlags;
 
 use crate::dml::{DeletePlan, InsertPlan, InsertSource, UpdatePlan};
 use crate::node::{AccessPath, Node, NodeKind, QueryPlan, SubqueryPlan};
@@ -168,6 +169,21 @@ impl PlannedStatement {
         };
         let handles_duplicates = plan.ignore || plan.replace || plan.on_duplicate.is_some();
         matches!(plan.source, InsertSource::Values(..)) && plan.subqueries.is_empty() && !handles_duplicates
+    }
+
+    /// Returns whether the statement inserts a single row, and has no value for an AUTO_INCREMENT column.
+    pub fn inserts_one_row_without_explicit_id(&self) -> bool {
+        let PlannedStatementKind::Insert(plan) = &self.kind else {
+            return false;
+        };
+        let is_counter = |at: &usize| {
+            plan.table.info.columns[*at]
+                .field_type
+                .flags
+                .has(FieldFlags::AUTO_INCREMENT)
+        };
+        matches!(&plan.source, InsertSource::Values(rows, None) if rows.len() == 1)
+            && !plan.columns.iter().any(is_counter)
     }
 
     /// Returns whether the statement has IGNORE, which turns invalid-value and duplicate-key errors into

@@ -113,6 +113,7 @@ pub struct Transaction {
     private: Vec<KeyRange>,
     publishes: Option<Timestamp>,
     lease: Option<LeaseEnd>,
+    defers_key_checks: bool,
     ended: bool,
 }
 
@@ -142,8 +143,19 @@ impl Transaction {
             private: Vec::new(),
             publishes: None,
             lease: None,
+            defers_key_checks: false,
             ended: false,
         })
+    }
+
+    /// Lets the writers of an optimistic transaction presume that the keys they insert are new. If one is not, the
+    /// commit fails with `KeyExists`.
+    pub fn defer_key_checks(&mut self) {
+        self.defers_key_checks = true;
+    }
+
+    pub fn defers_key_checks(&self) -> bool {
+        self.defers_key_checks
     }
 
     pub fn mode(&self) -> TxnMode {

@@ -143,6 +143,12 @@ impl TableWriter {
                 locked => Ok(locked),
             };
         }
+        let only_inserts = needed.iter().all(|key| key.usage == KeyUsage::Inserted);
+        // A duplicate takes precedence over a missing parent row.
+        if txn.defers_key_checks() && only_inserts && !self.may_have_backfill && self.foreign_keys.is_empty()
+        {
+            return Ok(Some(CurrentKeyValues::default()));
+        }
         let locks = needed.iter().any(|key| key.usage == KeyUsage::Referenced);
         let mut keys: Vec<Bytes> = needed.into_iter().map(|needed| needed.key).collect();
         // An optimistic transaction reads a single snapshot, so rows that the statement has already read need
