@@ -135,6 +135,7 @@ pub(crate) async fn open_engine(
     }
     let url = args.store();
     let mut config = NodeServicesConfig::new(store, data_dir);
+    config.forwards_ids = !config.store.exclusive();
     config.role = role;
     if !config.store.exclusive() {
         config.process_lock = process_lock(&config.data_dir).unwrap_or_default();

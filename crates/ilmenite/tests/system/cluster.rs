@@ -1,6 +1,7 @@
 //! Tests several SQL node processes that share one store. Any node accepts statements, one node is the DDL
 //! owner, all nodes run subtasks, and the cluster survives the loss of any node.
 
+mod auto_increment;
 mod estimates;
 mod fulltext;
 mod isolation;

@@ -6,9 +6,14 @@
 //! lost when the node stops, so a batch is only a small fraction of the range that remains in the column's
 //! type.
 //!
-//! In a multi-node cluster, AUTO_INCREMENT values are not cached unless AUTO_ID_CACHE allows it. A node
-//! reserves only the ids that its statements are currently waiting for. Values therefore increase across all
-//! nodes, and never collide with a value that was inserted explicitly on another node.
+//! In a multi-node cluster, a node caches AUTO_INCREMENT values only if AUTO_ID_CACHE allows it. Otherwise the DDL
+//! owner serves them (`cluster`), or the node reserves only the ids that its statements are waiting for. Values
+//! therefore increase across all nodes, and never collide with a value that was inserted explicitly on another node.
+
+mod blocks;
+mod cluster;
+mod request;
+mod state;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,6 +28,9 @@ use crate::error::{Error, Result};
 use crate::meta::{Meta, auto_id_key, parse_decimal, row_id_key, row_number_key, sequence_key, table_key};
 use crate::metrics::METRICS;
 use crate::{Catalog, SchemaId, SchemaView, SequenceInfo, TableId, TableInfo};
+pub use request::{CONCURRENT_ID_REQUESTS, IdReply, IdRequest, IdTransport};
+use request::{IdOperation, align};
+pub(crate) use state::ClusterIds;
 
 /// The default number of ids reserved in one batch, when the column's type has plenty left.
 pub(crate) const AUTO_ID_BATCH: u64 = 4000;
@@ -87,6 +95,9 @@ pub(crate) struct AutoId {
     wanted: AtomicU64,
     /// The highest value that the counter in the store is known to have reached.
     reached: AtomicU64,
+    /// The highest value that the cluster is known to have used or skipped. Unlike `reached`, it excludes blocks.
+    passed: AtomicU64,
+    shared: state::SharedCounter,
     /// Whether the table is a session temporary table. Its only batch covers the whole id range, and it has
     /// no counter in the store.
     private: bool,
@@ -152,6 +163,8 @@ struct AllocationLimits {
     batch: Option<u64>,
     /// Whether caching is disabled, so that a node reserves only the ids that it needs immediately.
     in_store: bool,
+    /// Whether the DDL owner may reserve ids for all nodes.
+    is_served: bool,
 }
 
 impl AllocationLimits {
@@ -163,14 +176,21 @@ impl AllocationLimits {
     }
 }
 
-/// Returns the smallest id that is at least `from` and equals `offset` modulo `increment`.
-fn align(from: u64, increment: u64, offset: u64) -> Option<u64> {
-    // An offset larger than the increment is reduced modulo the increment.
-    let remainder = offset % increment;
-    from.checked_add((increment + remainder - from % increment) % increment)
-}
-
 impl AutoId {
+    fn new(table_id: TableId, counter: Counter, batch: IdBatch, private: bool) -> Arc<AutoId> {
+        Arc::new(AutoId {
+            table_id,
+            counter,
+            batch: Mutex::new(batch),
+            turn: tokio::sync::Mutex::new(()),
+            wanted: AtomicU64::new(0),
+            reached: AtomicU64::new(0),
+            passed: AtomicU64::new(0),
+            shared: Default::default(),
+            private,
+        })
+    }
+
     /// Takes `n` ids from the cached batch and returns the first, or `None` if the batch is too small.
     fn take(&self, n: u64, increment: u64, offset: u64) -> Option<u64> {
         let mut batch = self.batch.lock();
@@ -204,6 +224,7 @@ impl AutoIds<'_> {
         let batch = cached.filter(|size| *size > 0);
         let may_keep = self.ids.private || self.catalog.config.alone;
         AllocationLimits {
+            is_served: batch.is_none() && !may_keep,
             in_store: match self.ids.counter {
                 Counter::AutoIncrement => batch == Some(1) || (batch.is_none() && !may_keep),
                 Counter::RowNumber => true,
@@ -217,6 +238,19 @@ impl AutoIds<'_> {
                 _ => i64::MAX as u64,
             },
             batch,
+        }
+    }
+
+    /// Executes the operation with this node's own batch, or in the store.
+    async fn apply(&self, operation: IdOperation) -> Result<u64> {
+        match operation {
+            IdOperation::Allocate {
+                count,
+                increment,
+                offset,
+            } => self.alloc(count, increment, offset).await,
+            IdOperation::Raise { at_least } => self.rebase(at_least).await.map(|()| at_least),
+            IdOperation::Peek => self.catalog.next_of(self.ids.table_id, self.ids.counter).await,
         }
     }
 
@@ -439,15 +473,7 @@ impl AutoIdTable {
         let mut ids = self.ids.lock();
         let new = || {
             self.unchecked.lock().push(table_id);
-            Arc::new(AutoId {
-                table_id,
-                counter,
-                batch: Mutex::new(NONE),
-                turn: tokio::sync::Mutex::new(()),
-                wanted: AtomicU64::new(0),
-                reached: AtomicU64::new(0),
-                private: false,
-            })
+            AutoId::new(table_id, counter, NONE, false)
         };
         ids.entry((table_id, counter)).or_insert_with(new).clone()
     }
@@ -480,16 +506,10 @@ impl AutoIdTable {
             (Counter::AutoIncrement, first, greatest_of(table)),
             (Counter::RowId, 1, table.max_row_id_counter()),
         ] {
-            let counted = AutoId {
-                table_id: table.id,
-                counter,
-                batch: Mutex::new(IdBatch { next, end }),
-                turn: tokio::sync::Mutex::new(()),
-                wanted: AtomicU64::new(0),
-                reached: AtomicU64::new(0),
-                private: true,
-            };
-            ids.insert((table.id, counter), Arc::new(counted));
+            ids.insert(
+                (table.id, counter),
+                AutoId::new(table.id, counter, IdBatch { next, end }, true),
+            );
         }
     }
 
@@ -527,9 +547,15 @@ impl Catalog {
     ///
     /// Fails with `Exhausted`, `NotFound` or a store error.
     pub async fn alloc_auto_ids(&self, table: TableId, n: u64, increment: u64, offset: u64) -> Result<u64> {
-        self.auto_id(table, Counter::AutoIncrement)
-            .alloc(n, increment, offset)
-            .await
+        self.on_auto_increment(
+            table,
+            IdOperation::Allocate {
+                count: n,
+                increment,
+                offset,
+            },
+        )
+        .await
     }
 
     /// Allocates `n` consecutive row ids for a table without a clustered primary key, and returns the first.
@@ -544,7 +570,7 @@ impl Catalog {
     /// Returns the AUTO_INCREMENT value that the table's next row would get on this node, without allocating
     /// it.
     pub async fn next_auto_id(&self, table: TableId) -> Result<u64> {
-        self.next_of(table, Counter::AutoIncrement).await
+        self.on_auto_increment(table, IdOperation::Peek).await
     }
 
     pub(crate) async fn next_of(&self, table: TableId, counter: Counter) -> Result<u64> {
@@ -565,7 +591,9 @@ impl Catalog {
 
     /// Ensures that later AUTO_INCREMENT values are greater than `at_least`.
     pub async fn rebase_auto_id(&self, table: TableId, at_least: u64) -> Result<()> {
-        self.auto_id(table, Counter::AutoIncrement).rebase(at_least).await
+        self.on_auto_increment(table, IdOperation::Raise { at_least })
+            .await
+            .map(drop)
     }
 
     /// Discards the AUTO_INCREMENT values that this node has reserved, because another node may have stored

@@ -17,7 +17,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::auto_id::AutoIdTable;
+use crate::auto_id::{AutoIdTable, ClusterIds};
 use crate::bootstrap::bootstrap;
 use crate::clock::{Clock, SystemClock};
 use crate::error::{Error, Result};
@@ -73,6 +73,8 @@ pub struct CatalogConfig {
     /// Whether this is guaranteed to be the store's only node, in any process. No other node can then declare
     /// it dead, so its lease never expires, however long the process is suspended.
     pub alone: bool,
+    /// Whether the node takes AUTO_INCREMENT values from the DDL owner. All nodes of a cluster must agree on it.
+    pub forwards_ids: bool,
     /// The interval for polling for new schema versions, or `None` for a default that depends on the store.
     pub poll: Option<Duration>,
     /// The clock with which the node checks whether its lease is still valid.
@@ -102,6 +104,7 @@ impl CatalogConfig {
             slots: 1,
             lease: Self::DEFAULT_LEASE,
             alone: false,
+            forwards_ids: false,
             poll: None,
             clock: Arc::new(SystemClock::new()),
         }
@@ -127,6 +130,7 @@ pub struct Catalog {
     pub(crate) local: Arc<LocalNodeState>,
     pub(crate) owner: Ownership,
     pub(crate) auto_ids: AutoIdTable,
+    pub(crate) cluster_ids: ClusterIds,
     /// The transactions and nodes that block each DDL job's wait for all nodes to use a new schema version,
     /// by job id.
     pub(crate) blockers: Mutex<BTreeMap<i64, Vec<Blocker>>>,
@@ -210,6 +214,7 @@ impl Catalog {
                 local: Arc::new(LocalNodeState::new(node_id, config.clock.clone(), config.alone)),
                 owner: Ownership::new(),
                 auto_ids: AutoIdTable::default(),
+                cluster_ids: ClusterIds::default(),
                 blockers: Mutex::default(),
                 asked: Mutex::default(),
                 is_lease_loss_reported: AtomicBool::new(false),

@@ -8,6 +8,8 @@ use ilmenite_store::KeyRange;
 pub(crate) const BOOTSTRAP: &[u8] = b"i/bootstrap";
 /// The key of the cluster version to which a node is about to raise the cluster (see `upgrade`).
 pub(crate) const FINALIZING: &[u8] = b"i/finalizing";
+/// The key of the time until which the DDL owner may not serve AUTO_INCREMENT values from memory.
+pub(crate) const AUTO_ID_BYPASS: &[u8] = b"i/auto_id_bypass";
 pub(crate) const OWNER: &[u8] = b"i/owner";
 /// The key of the settings version, which changes with every settings update.
 pub(crate) const SETTINGS: &[u8] = b"i/settings";

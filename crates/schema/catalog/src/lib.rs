@@ -66,6 +66,7 @@ pub mod vector_models;
 mod view;
 mod wake;
 
+pub use auto_id::{CONCURRENT_ID_REQUESTS, IdReply, IdRequest, IdTransport};
 pub use binary_log::{BINARY_LOG_HOLD, BinaryLogInfo, LOG_ARCHIVE_HOLD};
 pub use bootstrap::{InitialSettings, bootstrap_with};
 pub use catalog::{Catalog, CatalogConfig};

@@ -218,6 +218,8 @@ impl Catalog {
         let Some(term) = self.owner.held() else {
             return Ok(());
         };
+        // The next owner may serve AUTO_INCREMENT values as soon as the commit is visible.
+        self.owner.silence();
         let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
         if txn.get(keys::OWNER).await?.as_ref() == Some(&term.row) {
             let info = OwnerInfo {

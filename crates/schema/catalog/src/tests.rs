@@ -15,6 +15,7 @@ mod format;
 mod locks;
 mod meta;
 mod nodes;
+mod ordered_ids;
 mod owner_service;
 mod pins;
 mod sequences;

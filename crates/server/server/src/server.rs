@@ -19,7 +19,7 @@ use crate::listeners::{
     ClientListener, ListenConfig, ServerError, SocketFile, listen_on_socket, listen_on_tcp,
 };
 use crate::password_key::PasswordKey;
-use crate::peers::HttpWake;
+use crate::peers::HttpPeers;
 use crate::shuffle::HttpShuffle;
 use crate::status_listener::StatusListener;
 use crate::tls::{self, Acceptors};
@@ -93,11 +93,6 @@ impl Server {
             let door = StatusListener::new(status_listener, shared.tls.clone());
             tokio::spawn(status::serve(door, console, stop.clone()));
             webhook::start(&engine, &stop);
-            let socket_listener = socket_listener.map(ClientListener::Unix);
-            for listener in [ClientListener::Tcp(listener)].into_iter().chain(socket_listener) {
-                let statements = config.statements.clone();
-                tokio::spawn(accept(listener, shared.clone(), connections.clone(), statements));
-            }
             engine.catalog.set_addresses(
                 &format!("{advertised}:{}", address.port()),
                 &format!("{advertised}:{}", status_address.port()),
@@ -105,6 +100,11 @@ impl Server {
             // A node with exclusive access to its store has no other nodes to contact.
             if !engine.store.exclusive() {
                 register_transports(&engine)?;
+            }
+            let socket_listener = socket_listener.map(ClientListener::Unix);
+            for listener in [ClientListener::Tcp(listener)].into_iter().chain(socket_listener) {
+                let statements = config.statements.clone();
+                tokio::spawn(accept(listener, shared.clone(), connections.clone(), statements));
             }
             tracing::info!(%address, %status_address, "server is ready for connections");
             Ok(Server {
@@ -166,10 +166,11 @@ impl Server {
     }
 }
 
-/// Lets the node send wakeups and shuffled index entries to other nodes.
+/// Lets the node send wakeups, requests for ids and shuffled index entries to other nodes.
 pub(crate) fn register_transports(engine: &NodeServices) -> Result<(), ServerError> {
-    let transport = HttpWake::new(engine.secret().to_owned()).map_err(ServerError::Wake)?;
-    engine.catalog.set_wake_transport(Arc::new(transport));
+    let peers = Arc::new(HttpPeers::new(engine.secret().to_owned()).map_err(ServerError::Wake)?);
+    engine.catalog.set_wake_transport(peers.clone());
+    engine.catalog.set_id_transport(peers);
     let transport = HttpShuffle::new(engine).map_err(ServerError::Wake)?;
     engine.ddl.set_shuffle_transport(Arc::new(transport));
     Ok(())

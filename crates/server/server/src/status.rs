@@ -1,9 +1,10 @@
 //! The HTTP routes of the status port: the web console, `/status` (JSON), `/metrics` (Prometheus text
-//! format), `/api/ddl/jobs[/ID]` (JSON), the health checks, and the internal endpoints `/wake` and `/shuffle`
-//! for other nodes.
+//! format), `/api/ddl/jobs[/ID]` (JSON), the health checks, and the internal endpoints `/wake`, `/shuffle` and
+//! `/auto-increment` for other nodes.
 
 use std::sync::Arc;
 
+use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::map_request;
@@ -14,7 +15,7 @@ use ilmenite_console::ConsoleConfig;
 use ilmenite_session::NodeServices;
 use tokio_util::sync::CancellationToken;
 
-use crate::peers::is_of_a_node;
+use crate::peers::{IDS_PATH, is_of_a_node};
 use crate::status_listener::{RequestPeer, StatusListener, with_peer};
 use crate::{health, job_routes, shuffle};
 
@@ -26,7 +27,10 @@ pub(crate) async fn serve(door: StatusListener, config: ConsoleConfig, draining:
     let shuffle = Router::new()
         .route(shuffle::PATH, post(shuffle::receive))
         .with_state(shuffle::ShuffleEndpoint::new(engine.clone()));
-    let routes = console.layer(map_request(with_peer)).merge(shuffle);
+    let ids = Router::new()
+        .route(IDS_PATH, post(serve_ids))
+        .with_state(engine.clone());
+    let routes = console.layer(map_request(with_peer)).merge(shuffle).merge(ids);
     serve_routes(door, routes, engine, draining, stop).await;
 }
 
@@ -100,6 +104,16 @@ async fn woken(
     }
     engine.catalog.woken(topics);
     StatusCode::NO_CONTENT
+}
+
+async fn serve_ids(State(engine): State<Arc<NodeServices>>, headers: HeaderMap, body: Bytes) -> Response {
+    if !is_of_a_node(&engine, &headers) {
+        return StatusCode::UNAUTHORIZED.into_response();
+    }
+    match serde_json::from_slice(&body) {
+        Ok(request) => Json(engine.catalog.serve_ids(request).await).into_response(),
+        Err(error) => job_routes::failure(StatusCode::BAD_REQUEST, error),
+    }
 }
 
 async fn metrics(State(engine): State<Arc<NodeServices>>) -> Response {

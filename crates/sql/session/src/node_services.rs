@@ -100,6 +100,8 @@ pub struct NodeServicesConfig {
     pub lease: Duration,
     /// See `CatalogConfig::process_lock`.
     pub process_lock: String,
+    /// See `CatalogConfig::forwards_ids`. The caller must also set the transport.
+    pub forwards_ids: bool,
 }
 
 impl NodeServicesConfig {
@@ -119,6 +121,7 @@ impl NodeServicesConfig {
             slots,
             lease: CatalogConfig::DEFAULT_LEASE,
             process_lock: String::new(),
+            forwards_ids: false,
         }
     }
 }
@@ -228,6 +231,7 @@ impl NodeServices {
                 slots: config.slots,
                 lease: config.lease,
                 process_lock: config.process_lock,
+                forwards_ids: config.forwards_ids,
                 // With an exclusive store this is the only node, because a process starts one node and no
                 // other process can open the store.
                 alone: config.store.exclusive(),

@@ -28,7 +28,7 @@ pub const OLDEST: ClusterVersion = ClusterVersion {
 
 pub const SHARDED_IDS: ClusterVersion = ClusterVersion {
     number: 7,
-    enables: "AUTO_RANDOM and SHARD_ROW_ID_BITS",
+    enables: "AUTO_RANDOM and SHARD_ROW_ID_BITS; AUTO_INCREMENT from memory",
 };
 
 /// All versions at which this program runs, in order and without gaps.

@@ -315,7 +315,7 @@ async fn explicit_ids_below_the_known_counter_do_not_access_the_store() {
 }
 
 /// Creates a table whose AUTO_INCREMENT column has the given type.
-async fn create_table_of(node: &Catalog, name: &str, tp: TypeCode, unsigned: bool) -> TableId {
+pub(super) async fn create_table_of(node: &Catalog, name: &str, tp: TypeCode, unsigned: bool) -> TableId {
     let schema = node.view().schema("test").unwrap().id;
     let mut txn = begin(node.store()).await;
     let mut meta = Meta::new(&mut txn);
