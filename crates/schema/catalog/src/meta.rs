@@ -433,6 +433,18 @@ impl<'a> Meta<'a> {
         }
     }
 
+    /// Reads in one request the rows that most changes of this table need.
+    pub async fn prefetch_for(&mut self, schema: SchemaId, table: TableId) -> Result<()> {
+        let keys = [
+            hash_key(DBS, &schema_field(schema)),
+            table_key(schema, table),
+            locks_key(0),
+            string_key(SCHEMA_VERSION),
+            string_key(BINARY_LOG),
+        ];
+        Ok(self.txn.prefetch(keys.map(Bytes::from).into()).await?)
+    }
+
     fn put(&mut self, key: Vec<u8>, value: impl Into<Bytes>) -> Result<()> {
         Ok(self.txn.put(key, value, Check::Unchanged)?)
     }

@@ -186,9 +186,15 @@ impl Worker {
         for round in 0..=job.reorg.round {
             let mut round_job = job.clone();
             round_job.reorg.round = round;
-            for key in round_job.task_keys() {
-                tasks.extend(self.tasks.get_by_key(&key).await.map_err(DdlError::from)?);
-            }
+            let keys = round_job.task_keys();
+            let reads = Vec::from_iter(keys.iter().map(|key| self.tasks.get_by_key(key)));
+            tasks.extend(
+                futures::future::try_join_all(reads)
+                    .await
+                    .map_err(DdlError::from)?
+                    .into_iter()
+                    .flatten(),
+            );
         }
         Ok(tasks)
     }

@@ -73,6 +73,9 @@ impl Worker {
         }
         let (unchanged, deleted_ranges) = (job.clone(), job.delete_ranges);
         let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
+        ilmenite_catalog::Meta::new(&mut txn)
+            .prefetch_for(job.schema_id, job.table_id)
+            .await?;
         let mut step = Step::new(&mut txn, StepCatalog::new(&self.catalog, &job), &mut job);
         if let (StepAction::Begin, DdlStatement::UnlockTables { session, .. }) =
             (action, &stored.value.statement)

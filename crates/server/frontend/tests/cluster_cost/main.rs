@@ -7,3 +7,4 @@ mod connection;
 mod contention;
 mod maintenance;
 mod round_trips;
+mod schema_changes;
