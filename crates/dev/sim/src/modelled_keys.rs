@@ -64,6 +64,7 @@ impl ModelledKeys {
                 range: KeyRange::new(std::mem::replace(&mut start, end.clone()), end),
                 approximate_bytes: keys * self.pair_bytes,
                 approximate_keys: keys,
+                replicas: None,
             }
         };
         Some((first..=last).take(limit.max(1)).map(region).collect())

@@ -421,6 +421,7 @@ impl SimStoreState {
                 range: KeyRange { start, end },
                 approximate_bytes: self.region_bytes,
                 approximate_keys: 1000,
+                replicas: None,
             })
             .collect()
     }

@@ -55,6 +55,7 @@ pub(crate) fn pieces(
                 range: KeyRange::new(start, range.end.clone()),
                 approximate_bytes: size.bytes / parts,
                 approximate_keys: size.entries / parts,
+                replicas: None,
             });
         }
     }
@@ -64,6 +65,7 @@ pub(crate) fn pieces(
             range: range.clone(),
             approximate_bytes: 0,
             approximate_keys: 0,
+            replicas: None,
         });
     }
     debug_assert!(

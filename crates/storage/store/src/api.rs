@@ -16,7 +16,8 @@ use serde::{Deserialize, Serialize};
 use crate::cluster_version::{StandbyReports, StoreVersions};
 use crate::{
     ChangeFeed, ChangeFeedRequest, Coprocessor, Error, FallibleIter, KvBatch, LockKind, LockRequest,
-    LockedKeys, PendingIngests, RangeLockRequest, RangeRead, Result, SpillSupport,
+    LockedKeys, PendingIngests, RangeLockRequest, RangeRead, RangeSize, Region, RegionSplit, Result,
+    SpillSupport,
 };
 
 /// The space beyond [`Store::max_row_bytes`] that is reserved for the values which a row retains for an undo.
@@ -137,33 +138,6 @@ pub fn prefix_end(prefix: &[u8]) -> Bytes {
         end.pop();
     }
     Bytes::new()
-}
-
-/// A contiguous key range that is the unit of data placement. Regions guide planning only, and correctness
-/// never depends on them.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Region {
-    pub id: u64,
-    pub range: KeyRange,
-    /// The estimated stored size, including all MVCC versions.
-    pub approximate_bytes: u64,
-    pub approximate_keys: u64,
-}
-
-/// The estimated size of a key range, including all MVCC versions.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct RangeSize {
-    pub keys: u64,
-    pub bytes: u64,
-}
-
-impl RangeSize {
-    pub fn of(regions: &[Region]) -> RangeSize {
-        RangeSize {
-            keys: regions.iter().map(|region| region.approximate_keys).sum(),
-            bytes: regions.iter().map(|region| region.approximate_bytes).sum(),
-        }
-    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -603,6 +577,12 @@ pub trait Store: Send + Sync + 'static {
         let mut regions = self.regions(range).await?;
         regions.truncate(limit.max(1));
         Ok(regions)
+    }
+
+    /// Makes each of the keys the start of a region, and spreads the new regions over the stores. An engine that
+    /// places no regions does nothing.
+    async fn split_regions(&self, _keys: Vec<Bytes>) -> Result<RegionSplit> {
+        Ok(RegionSplit::default())
     }
 
     /// Returns a timestamp for `ingest`, which also has the guarantees of `timestamp`. No transaction will

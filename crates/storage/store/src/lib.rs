@@ -31,6 +31,7 @@ pub mod lock_records;
 mod multi_range_read;
 mod pending_ingest;
 mod read_log;
+mod region;
 pub mod rows;
 mod scan_diff;
 mod spill;
@@ -55,6 +56,7 @@ pub use lock::{
 pub use multi_range_read::read_first_ranges;
 pub use pending_ingest::{IngestConflict, PendingIngestScan, PendingIngests};
 pub use read_log::{ReadLog, ReadRecorder, ReadRole};
+pub use region::{RangeSize, Region, RegionReplicas, RegionSplit};
 pub use scan_diff::{KeyChange, ScanDiff};
 pub use spill::{
     FallibleIter, HeldLock, SpillDir, SpillFile, SpillSupport, SpilledLocks, SpilledWrites, join_sorted,

@@ -17,7 +17,7 @@
 //! - `read` and `scan`: snapshot reads. `coprocessor`: requests that the stores evaluate.
 //! - `lock` and `commit`: pessimistic locks and commits. `registry` tracks this node's transactions and their
 //!   locks.
-//! - `region_sizes` and `key_versions`: information for planning and for jobs.
+//! - `region_sizes` and `key_versions`: information for planning and for jobs. `placement`: region splits.
 //! - `ingest`, `range_deletion` and `gc`. These three first resolve leftover locks through `leftover_locks`.
 //! - `change_feed`: committed changes, from the stores' change data capture service.
 //!
@@ -45,6 +45,7 @@ mod metrics;
 mod options;
 mod outcome;
 mod pd;
+mod placement;
 mod range_deletion;
 mod read;
 mod region;

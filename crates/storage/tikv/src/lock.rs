@@ -27,7 +27,7 @@ use tokio::time::Instant;
 
 use acquire::{LockAcquisition, LockParams};
 use attempt::PendingLocks;
-pub(crate) use shared::anchor_key;
+pub(crate) use shared::{anchor_boundaries, anchor_key};
 
 use crate::cluster::Cluster;
 use crate::key::check_key;

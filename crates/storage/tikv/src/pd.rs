@@ -144,10 +144,12 @@ impl Pd {
         Ok(answer.stores)
     }
 
-    /// Asks PD to move a new region to the stores that have received the fewest, and returns whether PD has agreed.
-    pub(crate) async fn scatter(&self, region_id: u64) -> Result<bool> {
+    /// Asks PD to move a new region to the stores that have received the fewest of its `group`, and returns whether
+    /// PD has agreed. Without a group of its own, a job would only make up for the imbalance of earlier ones.
+    pub(crate) async fn scatter(&self, region_id: u64, group: Timestamp) -> Result<bool> {
         let request = pdpb::ScatterRegionRequest {
             regions_id: vec![region_id],
+            group: format!("ilmenite/{group}"),
             // The limit is meant for moving data, and the region is empty.
             skip_store_limit: true,
             ..Default::default()

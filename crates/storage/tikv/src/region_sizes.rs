@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::stream::{self, StreamExt};
 use ilmenite_proto::debugpb::{GetRegionPropertiesRequest, RegionSizeRequest};
 use ilmenite_proto::kvrpcpb::ScanRequest;
-use ilmenite_store::{Error, KeyRange, RangeSize, Region, Result};
+use ilmenite_store::{Error, KeyRange, RangeSize, Region, RegionReplicas, Result};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::Request;
@@ -144,6 +144,11 @@ impl Cluster {
                 range: KeyRange::new(start, end),
                 approximate_bytes: bytes,
                 approximate_keys: size.keys.unwrap_or(bytes / ROW_BYTES),
+                replicas: Some(RegionReplicas {
+                    leader_peer: region.leader.id,
+                    leader_store: region.leader.store_id,
+                    peers: region.peers.iter().map(|peer| peer.id).collect(),
+                }),
             }
         });
         regions.collect()

@@ -71,11 +71,15 @@ impl TikvStore {
             warn_about_old_stores(&stores);
             let has_coprocessor = Arc::new(AtomicBool::new(has_coprocessor(&dialer, &stores).await));
             engine.cluster.background.spawn(gc.clone().run());
+            let is_replicated = stores.windows(2).any(|pair| pair[0].address != pair[1].address);
+            if is_replicated && engine.cluster.options.gc {
+                engine.cluster.keep_system_ranges_separate();
+            }
             Ok(TikvStore {
                 engine,
                 gc,
                 has_coprocessor,
-                is_replicated: stores.windows(2).any(|pair| pair[0].address != pair[1].address),
+                is_replicated,
             })
         })
     }
@@ -268,6 +272,11 @@ impl Store for TikvStore {
     async fn approximate_size(&self, range: &KeyRange) -> Result<ilmenite_store::RangeSize> {
         self.cluster().check_open()?;
         self.cluster().approximate_size(range).await
+    }
+
+    async fn split_regions(&self, keys: Vec<Bytes>) -> Result<ilmenite_store::RegionSplit> {
+        self.cluster().check_open()?;
+        self.cluster().split_and_scatter(keys).await
     }
 
     async fn ingest_timestamp(&self) -> Result<Timestamp> {

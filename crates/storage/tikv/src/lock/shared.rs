@@ -25,7 +25,7 @@ use bytes::Bytes;
 use futures::future::try_join_all;
 use ilmenite_base::off_the_runtime;
 use ilmenite_proto::kvrpcpb::{LockInfo, Op, PessimisticLockRequest};
-use ilmenite_store::{Error, LockKind, Result, Timestamp};
+use ilmenite_store::{Error, LockKind, Result, Timestamp, prefix_end};
 
 use super::{Engine, KEYS_PER_STEP, LockParams, Values, primary_or};
 use crate::key_error::to_error;
@@ -33,6 +33,7 @@ use crate::lock_scan::is_shared;
 use crate::registry::Txn;
 
 const ANCHOR_PREFIX: &[u8] = b"i/txn/";
+const ANCHOR_REGIONS: usize = 8;
 /// The maximum time for one wait on an anchor. A waiter notices only after this time that a holder has
 /// released its shared lock before the end of its transaction.
 const ANCHOR_WAIT: Duration = Duration::from_millis(200);
@@ -43,7 +44,18 @@ const UPGRADE_FAILED: &str = "a shared lock could not be upgraded before another
 
 /// Returns a key that only the transaction `start_ts` locks, and that never has a value.
 pub(crate) fn anchor_key(start_ts: Timestamp) -> Bytes {
-    [ANCHOR_PREFIX, &start_ts.0.to_be_bytes()].concat().into()
+    // The leading byte is a multiplicative hash, so that consecutive transactions use different regions.
+    let shard = start_ts.0.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes()[0];
+    [ANCHOR_PREFIX, &[shard], &start_ts.0.to_be_bytes()]
+        .concat()
+        .into()
+}
+
+/// Returns the bounds of the regions over which the anchors are spread.
+pub(crate) fn anchor_boundaries() -> Vec<Bytes> {
+    let start = |shard: u8| Bytes::from([ANCHOR_PREFIX, &[shard]].concat());
+    let starts = (0..=u8::MAX).step_by(256 / ANCHOR_REGIONS).map(start);
+    starts.chain([prefix_end(ANCHOR_PREFIX)]).collect()
 }
 
 /// A guard that fails the transaction if an upgrade fails or is cancelled after it has released shared locks.
@@ -274,5 +286,18 @@ impl Engine {
             let keys: Vec<Bytes> = shared.map(|(key, _)| key).collect();
             Box::pin(self.check_held(txn, &keys, txn.start_ts)).await?;
         }
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn anchors_of_consecutive_transactions_use_all_regions() {
+    let (bounds, first) = (anchor_boundaries(), Timestamp::from_millis(1_800_000_000_000));
+    for step in [1, 1 << Timestamp::LOGICAL_BITS] {
+        let mut counts = [0; ANCHOR_REGIONS];
+        for key in (0..800).map(|at| anchor_key(Timestamp(first.0 + at * step))) {
+            counts[bounds.partition_point(|bound| *bound <= key) - 1] += 1;
+        }
+        assert!(counts.iter().all(|count| (80..120).contains(count)), "{counts:?}");
     }
 }

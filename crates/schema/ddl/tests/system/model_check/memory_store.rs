@@ -149,6 +149,7 @@ impl Store for SharedMemoryStore {
             range: range.clone(),
             approximate_bytes: 0,
             approximate_keys: 0,
+            replicas: None,
         }])
     }
 
