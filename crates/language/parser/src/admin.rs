@@ -1,4 +1,4 @@
-//! Parses ADMIN statements.
+//! Parses ADMIN statements and SPLIT TABLE.
 
 use ilmenite_base::ErrorClass;
 
@@ -55,6 +55,43 @@ pub(crate) fn admin(c: &mut Cursor) -> Parse<Statement> {
         return c.stop();
     };
     Ok(Statement::Admin(found))
+}
+
+pub(crate) fn split_table(c: &mut Cursor) -> Parse<Statement> {
+    c.expect_word("SPLIT")?;
+    c.words(&["REGION", "FOR"]);
+    c.word("PARTITION");
+    c.expect_word("TABLE")?;
+    let table = c.table_name()?;
+    let partitions = match c.word("PARTITION") {
+        true => c.parenthesized_list(false, Cursor::identifier)?,
+        false => Vec::new(),
+    };
+    let index = match c.word("INDEX") {
+        true if c.word("PRIMARY") => Some("PRIMARY".into()),
+        true => Some(c.identifier()?),
+        false => None,
+    };
+    let points = if c.word("BY") {
+        SplitPoints::By(c.list(|c| c.parenthesized_list(false, Cursor::expr))?)
+    } else {
+        c.expect_word("BETWEEN")?;
+        let lower = c.parenthesized_list(false, Cursor::expr)?;
+        c.expect_word("AND")?;
+        let upper = c.parenthesized_list(false, Cursor::expr)?;
+        c.expect_word("REGIONS")?;
+        SplitPoints::Between {
+            lower,
+            upper,
+            regions: c.unsigned()?,
+        }
+    };
+    Ok(Statement::Admin(Admin::Split(Box::new(SplitTable {
+        table,
+        partitions,
+        index,
+        points,
+    }))))
 }
 
 fn show_ddl(c: &mut Cursor) -> Parse<Admin> {

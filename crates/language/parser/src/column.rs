@@ -50,15 +50,23 @@ pub(crate) fn column_body(c: &mut Cursor, name: String) -> Parse<ColumnDef> {
     Ok(column)
 }
 
-/// Parses the optional shard bits and range bits after AUTO_RANDOM. The defaults are TiDB's.
-fn auto_random_bits(c: &mut Cursor) -> Parse<(u8, u8)> {
+/// Parses AUTO_RANDOM with its optional shard bits and range bits. The defaults are TiDB's.
+fn auto_random(c: &mut Cursor) -> Parse<AutoRandomDef> {
+    let mut def = AutoRandomDef {
+        shard_bits: 5,
+        range_bits: 64,
+        is_commented: c.lexed.is_in_comment(c.text, c.offset()),
+    };
     let bits = |c: &mut Cursor| c.unsigned().map(|bits| u8::try_from(bits).unwrap_or(u8::MAX));
-    if !c.symbol(Symbol::LParen) {
-        return Ok((5, 64));
+    c.expect_word("AUTO_RANDOM")?;
+    if c.symbol(Symbol::LParen) {
+        def.shard_bits = bits(c)?;
+        if c.comma() {
+            def.range_bits = bits(c)?;
+        }
+        c.expect(Symbol::RParen)?;
     }
-    let both = (bits(c)?, if c.comma() { bits(c)? } else { 64 });
-    c.expect(Symbol::RParen)?;
-    Ok(both)
+    Ok(def)
 }
 
 fn attribute(c: &mut Cursor, column: &mut ColumnDef) -> Parse<bool> {
@@ -73,8 +81,8 @@ fn attribute(c: &mut Cursor, column: &mut ColumnDef) -> Parse<bool> {
         column.on_update = Some(c.nested(crate::grammar::operand)?);
     } else if c.word("AUTO_INCREMENT") {
         column.auto_increment = true;
-    } else if c.word("AUTO_RANDOM") {
-        (column.auto_increment, column.auto_random) = (true, Some(auto_random_bits(c)?));
+    } else if c.peek_word("AUTO_RANDOM") {
+        column.auto_random = Some(auto_random(c)?);
     } else if c.words(&["SERIAL", "DEFAULT", "VALUE"]) {
         column.nullable = Some(false);
         column.auto_increment = true;

@@ -97,7 +97,7 @@ use ilmenite_base::memory::{MemoryReservation, MemoryTracker};
 use ilmenite_error::{Error, Result};
 pub use lexer::{LexMode, lossy};
 pub use literal::literal_value;
-pub use options::SHOWN_TABLE_OPTIONS;
+pub use options::{PRE_SPLIT_REGIONS, SHOWN_TABLE_OPTIONS};
 use parsed::bare;
 pub use source_clauses::{SourceClauses, SourceDialect};
 pub use source_dialect::parse_source;

@@ -7,6 +7,9 @@ use super::features::ignored_table_options;
 use crate::token::{Symbol, Token};
 use ilmenite_error::Error;
 
+/// The name under which `TableOptions::kept` has the option PRE_SPLIT_REGIONS.
+pub const PRE_SPLIT_REGIONS: &str = "PRE_SPLIT_REGIONS";
+
 /// The ignored table options that SHOW CREATE TABLE still displays, in MySQL's order.
 pub const SHOWN_TABLE_OPTIONS: &[&str] = &[
     "MIN_ROWS",
@@ -91,6 +94,7 @@ fn starts_option(c: &Cursor, at: usize) -> bool {
         "AUTO_RANDOM_BASE",
         "AUTO_ID_CACHE",
         "SHARD_ROW_ID_BITS",
+        "PRE_SPLIT_REGIONS",
         "ENGINE",
         "ENCRYPTION",
         "DATA",
@@ -131,6 +135,12 @@ fn table_option(c: &mut Cursor, options: &mut TableOptions) -> Parse<bool> {
         c.symbol(Symbol::Eq);
         c.expr()?;
         c.ignore("TTL");
+    } else if c.words(&["REMOVE", "TTL"]) {
+        c.ignore("TTL");
+    } else if c.word("PRE_SPLIT_REGIONS") {
+        c.symbol(Symbol::Eq);
+        let bits = if c.word("DEFAULT") { 0 } else { c.unsigned()? };
+        options.kept.push((PRE_SPLIT_REGIONS, Some(bits.to_string())));
     } else if c.word("ENGINE") {
         c.symbol(Symbol::Eq);
         options.engine = Some(c.name_or_string()?);

@@ -55,6 +55,7 @@ fn one(c: &mut Cursor) -> Parse<Statement> {
         "RENAME" => rename(c),
         "SHOW" => show::show(c),
         "ADMIN" => admin::admin(c),
+        "SPLIT" => admin::split_table(c),
         "SET" => set::set(c),
         "LOAD" => load_data::load_data(c),
         "IMPORT" => import::import_into(c),

@@ -26,11 +26,11 @@ use ilmenite_session::rowset::{
     RowSet, datetime, datetime_column, int_column, maybe_datetime, text_column, uint_column,
 };
 use ilmenite_table::{TableChecksum, check_index_at, check_table_at, checksum_table_at};
+use ilmenite_translate::check_partitions_named;
 use ilmenite_types::Datum;
 use ilmenite_vars::{SetValue, find};
 
 use crate::analyze;
-use crate::ddl_translate::check_partitions_named;
 pub(crate) use undo::preview_undo;
 
 /// The number of finished jobs that ADMIN SHOW DDL JOBS lists when the statement gives no limit.
@@ -70,19 +70,7 @@ pub(crate) async fn run(
             rows.send(sink).await
         }
         Admin::ShowDdlJobQueriesLimit { limit, offset } => {
-            let wanted = limit.saturating_add(*offset).min(MAX_HISTORY_JOBS);
-            let jobs = visible_jobs(ctx, wanted as usize).await?;
-            let mut rows = RowSet::new(vec![int_column("JOB_ID"), text_column("QUERY", 65535)]);
-            let shown = jobs
-                .into_iter()
-                .filter(|job| !job.is_subjob)
-                .skip(*offset as usize)
-                .take(*limit as usize);
-            for job in shown {
-                rows.rows
-                    .push(vec![Datum::Int(job.job_id), Datum::text(job.query)]);
-            }
-            rows.send(sink).await
+            recent_job_queries(ctx, *limit, *offset).await?.send(sink).await
         }
         Admin::WaitForJobs(ids) => wait_for(ctx, ids).await?.send(sink).await,
         Admin::CancelJobs(ids) => job_results(ctx.engine.ddl.cancel(ids).await).send(sink).await,
@@ -129,12 +117,35 @@ pub(crate) async fn run(
             let rows = ctx.statement.cancel.run_until_cancelled(running).await;
             rows.ok_or_else(|| ctx.statement.stop_error())??.send(sink).await
         }
+        Admin::Split(split) => {
+            let (_, table) = find_table(ctx, &split.table)?;
+            crate::regions::split_table(ctx, split, table)
+                .await?
+                .send(sink)
+                .await
+        }
         Admin::ShowStandbys => standbys::show(ctx).await?.send(sink).await,
         Admin::Switchover => standbys::switch_over(ctx).await?.send(sink).await,
         Admin::ShowUpgrade => upgrade::show(ctx).await?.send(sink).await,
         Admin::FinalizeUpgrade => upgrade::finalize(ctx).await?.send(sink).await,
         Admin::Unsupported(what) => Err(Error::not_supported_yet(what)),
     }
+}
+
+async fn recent_job_queries(ctx: &mut SessionContext, limit: u64, offset: u64) -> Result<RowSet> {
+    let wanted = limit.saturating_add(offset).min(MAX_HISTORY_JOBS);
+    let jobs = visible_jobs(ctx, wanted as usize).await?;
+    let mut rows = RowSet::new(vec![int_column("JOB_ID"), text_column("QUERY", 65535)]);
+    let shown = jobs
+        .into_iter()
+        .filter(|job| !job.is_subjob)
+        .skip(offset as usize)
+        .take(limit as usize);
+    for job in shown {
+        rows.rows
+            .push(vec![Datum::Int(job.job_id), Datum::text(job.query)]);
+    }
+    Ok(rows)
 }
 
 async fn force(ctx: &SessionContext, ids: &[JobId]) -> RowSet {
@@ -180,6 +191,11 @@ async fn check_privileges(ctx: &SessionContext, statement: &Admin) -> Result<()>
             }
         }
         Admin::ShowStandbys | Admin::ShowUpgrade => ctx.check(Privilege::Process, "", "")?,
+        Admin::Split(split) => ctx.check(
+            Privilege::Alter,
+            ctx.database_of(&split.table)?,
+            &split.table.name,
+        )?,
         Admin::Switchover => ctx.check(Privilege::Shutdown, "", "")?,
         _ => ctx.check(Privilege::Super, "", "")?,
     }

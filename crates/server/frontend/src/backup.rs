@@ -28,7 +28,7 @@ use ilmenite_store::Timestamp;
 use ilmenite_task::Task;
 use ilmenite_types::{DateFlags, Datum, FieldFlags, Time, TimeKind};
 
-use crate::ddl_translate::{check_definer, submit_and_wait};
+use crate::schema_change::{check_definer, submit_and_wait};
 use crate::storage::{StorageAccess, open_storage};
 use rename::{free_constraint_names, rename};
 use source::RestoreSource;

@@ -412,7 +412,7 @@ impl Session {
                     return server_control::reset_table(ctx, table).boxed().await;
                 }
                 if let Ddl::Program(program) = &**ddl
-                    && let Some(note) = crate::ddl_translate::nothing_to_drop(ctx, program)
+                    && let Some(note) = crate::schema_change::nothing_to_drop(ctx, program)
                 {
                     ctx.txn.commit().await?;
                     ctx.warnings.note(&note);

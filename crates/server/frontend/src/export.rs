@@ -33,7 +33,7 @@ use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
 use crate::backup::{check_there, scope, snapshot_of, wait_for};
-use crate::ddl_translate::job_settings;
+use crate::schema_change::job_settings;
 use crate::storage::{StorageAccess, open_storage};
 
 /// The file name prefix of a query export, and the table name in its INSERT statements.

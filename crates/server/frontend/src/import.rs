@@ -33,7 +33,7 @@ use ilmenite_session::scratch::StatementTempDir;
 use ilmenite_vars::Scope;
 
 use crate::admin::setting;
-use crate::ddl_translate::{PreviewRow, in_the_way, job_settings, wait_for_end};
+use crate::schema_change::{PreviewRow, in_the_way, job_settings, wait_for_end};
 use crate::server_files::check_file;
 use crate::statement::load::plan_for_import;
 

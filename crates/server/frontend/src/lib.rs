@@ -8,11 +8,12 @@
 //!    SHOW STATUS.
 //! 3. Queries and DML run in `ilmenite_session`, and SHOW runs in `ilmenite_infoschema`. The rest is here:
 //!
-//! - `ddl_translate` turns schema changes into jobs for the DDL worker, and `ddl_keywords` lists their
+//! - `schema_change` submits schema changes as jobs for the DDL worker, and `ddl_keywords` lists their
 //!   leading keywords. `temporary_tables` changes tables that need no job.
 //! - `statement` implements EXPLAIN, LOAD DATA, RECOMMEND INDEX and plan bindings.
 //! - `set`, `accounts` and `lock_tables` implement SET, the account statements and LOCK TABLES.
 //! - `programs` runs stored procedures, functions, triggers and events.
+//! - `regions` splits new tables into regions.
 //! - `server_control` implements FLUSH and SHUTDOWN.
 //! - `admin` and `analyze` implement ADMIN, table maintenance and the statistics statements.
 //! - `backup`, `export` and `import` implement BACKUP, RESTORE, EXPORT and IMPORT INTO. `server_files` and
@@ -33,7 +34,6 @@ mod admin;
 mod analyze;
 mod backup;
 mod ddl_keywords;
-mod ddl_translate;
 mod dispatch;
 mod event_scheduler;
 mod export;
@@ -41,7 +41,9 @@ mod import;
 mod lock_tables;
 mod prepared;
 mod programs;
+mod regions;
 mod replication;
+mod schema_change;
 mod server_control;
 mod server_files;
 mod session;

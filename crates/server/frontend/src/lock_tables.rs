@@ -18,7 +18,7 @@ use ilmenite_session::statement::ViewSource;
 use ilmenite_session::table_locks::release;
 use tokio_util::sync::CancellationToken;
 
-use crate::ddl_translate::submit_and_wait;
+use crate::schema_change::submit_and_wait;
 
 /// The maximum time that a closing connection waits for its table locks to be released.
 const RELEASE_TIME: Duration = Duration::from_secs(5);

@@ -261,7 +261,7 @@ async fn variable(
         WebhookTarget::parse(&value.text()).map_err(refused)?;
     }
     if def.kind == VariableKind::StopwordTable && value != SetValue::Null {
-        Box::pin(crate::ddl_translate::read_stopword_table(
+        Box::pin(ilmenite_translate::read_stopword_table(
             ctx,
             def.name,
             &value.text(),

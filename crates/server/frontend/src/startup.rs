@@ -8,10 +8,10 @@ use ilmenite_error::Result;
 use ilmenite_infoschema::SystemTables;
 use ilmenite_session::{NodeServices, NodeServicesConfig};
 
-use crate::ddl_translate::{SourceTranslator, SqlHost};
 use crate::programs::ProgramRunner;
 use crate::replication::gtids;
 use crate::replication::internal_session::InternalSessions;
+use crate::schema_change::{SourceTranslator, SqlHost};
 
 /// Opens the services that all sessions of a node share, with the system tables of `ilmenite_infoschema`.
 /// A SQL node also resumes the replica and migrations whenever it is the DDL owner.

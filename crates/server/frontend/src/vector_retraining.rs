@@ -14,7 +14,7 @@ use ilmenite_session::{NodeServices, SessionContext};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::ddl_translate::job_settings;
+use crate::schema_change::job_settings;
 
 const POLL: Duration = Duration::from_secs(2);
 /// The multiple of a check's duration that passes before the next check, which bounds their share of the CPU.

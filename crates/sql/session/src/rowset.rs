@@ -37,6 +37,10 @@ pub fn uint_column(name: &str) -> ResultColumn {
     column
 }
 
+pub fn double_column(name: &str) -> ResultColumn {
+    ResultColumn::computed(name, FieldType::new(TypeCode::Double))
+}
+
 /// Returns a DATETIME(6) column.
 pub fn datetime_column(name: &str) -> ResultColumn {
     let mut field_type = FieldType::new(TypeCode::DateTime);

@@ -252,8 +252,7 @@ pub struct ColumnDef {
     /// The clause `ON UPDATE CURRENT_TIMESTAMP[(fsp)]`.
     pub on_update: Option<sql::Expr>,
     pub auto_increment: bool,
-    /// The shard bits and range bits of AUTO_RANDOM, which also sets `auto_increment`.
-    pub auto_random: Option<(u8, u8)>,
+    pub auto_random: Option<AutoRandomDef>,
     pub primary: bool,
     /// `true` for CLUSTERED and `false` for NONCLUSTERED after PRIMARY KEY.
     pub clustered: Option<bool>,
@@ -503,4 +502,19 @@ pub enum AlterAction {
     RebuildPartitions(Vec<String>),
     /// An unsupported action, such as a tablespace operation, with its name for the error message.
     Unsupported(&'static str),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AutoRandomDef {
+    pub shard_bits: u8,
+    pub range_bits: u8,
+    /// Whether the attribute is in an executable comment, which earlier releases skipped.
+    pub is_commented: bool,
+}
+
+impl ColumnDef {
+    /// Returns whether the column has AUTO_INCREMENT or AUTO_RANDOM.
+    pub fn generates_ids(&self) -> bool {
+        self.auto_increment || self.auto_random.is_some()
+    }
 }

@@ -170,10 +170,32 @@ pub enum Admin {
     },
     ChecksumTables(Vec<TableName>),
     Migration(MigrationStatement),
+    Split(Box<SplitTable>),
     ShowStandbys,
     Switchover,
     ShowUpgrade,
     FinalizeUpgrade,
     /// An unsupported command, such as ADMIN RECOVER INDEX, with its name for the error message.
     Unsupported(&'static str),
+}
+
+/// SPLIT TABLE, which divides the rows or an index into regions.
+#[derive(Debug, Clone, PartialEq)]
+pub struct SplitTable {
+    pub table: TableName,
+    /// The partitions to split. An empty list means all partitions.
+    pub partitions: Vec<String>,
+    pub index: Option<String>,
+    pub points: SplitPoints,
+}
+
+/// The boundaries of the new regions. Each list has the values of the key's leading columns.
+#[derive(Debug, Clone, PartialEq)]
+pub enum SplitPoints {
+    Between {
+        lower: Vec<sql::Expr>,
+        upper: Vec<sql::Expr>,
+        regions: u64,
+    },
+    By(Vec<Vec<sql::Expr>>),
 }

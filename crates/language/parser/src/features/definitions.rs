@@ -74,7 +74,11 @@ pub(super) const FEATURES: &[Feature] = &[
         "PAGE_COMPRESSION_LEVEL = 9",
     ),
     ignored(TableOption, "PASSWORD", "PASSWORD = 'x'"),
-    ignored(TableOption, "PRE_SPLIT_REGIONS", "PRE_SPLIT_REGIONS = 2"),
+    done(
+        TableOption,
+        "PRE_SPLIT_REGIONS",
+        "SHARD_ROW_ID_BITS = 4 PRE_SPLIT_REGIONS = 2",
+    ),
     ignored(TableOption, "ROW_FORMAT", "ROW_FORMAT = COMPRESSED"),
     ignored(TableOption, "SECONDARY_ENGINE", "SECONDARY_ENGINE = rapid"),
     ignored(

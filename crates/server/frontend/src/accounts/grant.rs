@@ -8,7 +8,7 @@ use ilmenite_session::SessionContext;
 
 use super::routine_grants::GrantedRoutine;
 use super::{check_may_change, check_may_grant, resolve};
-use crate::ddl_translate::routine_kind;
+use crate::schema_change::routine_kind;
 
 /// A grant level with the current database resolved, and with names in lowercase as grants store them.
 enum ResolvedGrantLevel {

@@ -6,7 +6,7 @@ use ilmenite_infoschema::check_statement_privileges;
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 
-use crate::ddl_translate::{job_settings, submit, wait_for_end};
+use crate::schema_change::{job_settings, submit, wait_for_end};
 
 /// The maximum number of attempts to release a job's objects. An attempt misses a table that is renamed
 /// meanwhile.

@@ -8,7 +8,7 @@ use ilmenite_infoschema::{check_job_control, check_statement_privileges};
 use ilmenite_session::SessionContext;
 use ilmenite_session::table_locks::renames_of;
 
-use crate::ddl_translate::{PreviewRow, Previewer, job_settings, submit, wait_for_end, warn_of_breakage};
+use crate::schema_change::{PreviewRow, Previewer, job_settings, submit, wait_for_end, warn_of_breakage};
 
 /// Undoes the jobs, and returns their outcomes in the order of `ids`. The newest job is undone first, because
 /// it may depend on the others. For the same reason, a failure leaves the older jobs alone.

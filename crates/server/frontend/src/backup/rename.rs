@@ -9,9 +9,9 @@ use ilmenite_catalog::{Name, TableInfo};
 use ilmenite_error::{Result, WarningLevel, code};
 use ilmenite_parser::{Backup, BackupSelection};
 use ilmenite_session::SessionContext;
+use ilmenite_translate::with_sequences_of;
 
 use super::database_of;
-use crate::ddl_translate::with_sequences_of;
 
 /// Applies the `TO` clause of RESTORE, which renames the single restored database or table.
 pub(super) fn rename(ctx: &mut SessionContext, backup: &Backup, manifest: &mut Manifest) -> Result<()> {

@@ -13,7 +13,7 @@ use ilmenite_session::{NodeServices, SessionContext, SessionEntry};
 use tokio_util::sync::CancellationToken;
 
 use crate::Session;
-use crate::ddl_translate::submit_and_wait;
+use crate::schema_change::submit_and_wait;
 
 /// The delay before the scheduler tries again to end an event.
 const RETRY_DELAY: Duration = Duration::from_secs(10);

@@ -6,7 +6,7 @@ use ilmenite_error::Error;
 use ilmenite_import::ImportFilePreview;
 use ilmenite_session::SessionContext;
 
-use crate::ddl_translate::{PreviewRow, what_it_takes};
+use crate::schema_change::{PreviewRow, what_it_takes};
 
 /// The maximum number of warnings of the first rows that are shown.
 const WARNINGS_SHOWN: usize = 10;

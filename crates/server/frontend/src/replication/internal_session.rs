@@ -12,7 +12,7 @@ use ilmenite_plan::ResultColumn;
 use ilmenite_session::{NodeServices, SessionContext};
 
 use crate::Session;
-use crate::ddl_translate::job_settings;
+use crate::schema_change::job_settings;
 
 pub(crate) struct InternalSessions;
 

@@ -34,7 +34,7 @@ use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 use super::load::{
     ImportInputFiles, is_new, least_bytes, numbers_rows, slots_are_free, try_import, why_no_import,
 };
-use crate::ddl_translate::{self, check_ddl_privileges};
+use crate::schema_change::{self, check_ddl_privileges};
 use crate::temporary_tables::select::{NewTable, as_insert};
 
 /// The maximum value size assumed when estimating the size of a result, regardless of the column's declared
@@ -93,7 +93,7 @@ pub(crate) async fn change_or_copy(
         // the table definition again, because the source tables may have changed.
         ctx.warnings = warnings;
     }
-    ddl_translate::run(ctx, ddl, sink).boxed().await
+    schema_change::run(ctx, ddl, sink).boxed().await
 }
 
 /// Returns whether `ddl` is a CREATE TABLE … SELECT that would be attempted as a bulk import.

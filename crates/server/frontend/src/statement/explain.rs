@@ -22,7 +22,7 @@ use serde::Serialize;
 use super::bulk_copy::{BulkCopy, creates_by_import, may_copy};
 use super::script::explain_script;
 use crate::admin::preview_undo;
-use crate::ddl_translate::{PreviewRow, preview};
+use crate::schema_change::{PreviewRow, preview};
 
 /// The EXPLAIN note for statements that the `bulk_copy` module attempts as a bulk import.
 const TRIED: &str = "tried as an import";

@@ -34,8 +34,8 @@ use ilmenite_store::Timestamp;
 use ilmenite_vars::Scope;
 
 use super::explain::{changes_shown, send};
-use crate::ddl_translate::{PreviewRow, job_settings, wait_for_end};
 use crate::import::{explain_import, explained, job_of, look, receive, request_of, submit};
+use crate::schema_change::{PreviewRow, job_settings, wait_for_end};
 use crate::server_files::check_file;
 
 /// The name under which the client's file is stored in the temporary directory.

@@ -27,7 +27,7 @@ use ilmenite_types::Datum;
 use serde_json::{Value, json};
 
 use super::explain::{changes_shown, text_column};
-use crate::ddl_translate::{FindingKind, PreviewRow};
+use crate::schema_change::{FindingKind, PreviewRow};
 use reader::StatementReader;
 use simulator::ScriptSimulator;
 

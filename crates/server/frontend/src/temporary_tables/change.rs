@@ -16,7 +16,7 @@ use ilmenite_types::FieldFlags;
 use ilmenite_vars::Scope;
 
 use super::select::{create_like, create_with_rows, fill};
-use crate::ddl_translate::{run, translated};
+use crate::schema_change::{run, translated};
 
 /// The placeholder name of a session-private table while rows are copied into it by CREATE TABLE … SELECT or
 /// ALTER TABLE. It cannot collide with a real table, because table names cannot end with a space.

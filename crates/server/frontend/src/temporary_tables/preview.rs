@@ -10,7 +10,7 @@ use ilmenite_session::temporary_tables::{check_no_fulltext, check_own};
 
 use super::change::{altered, own, temporary_table, to_drop};
 use super::select::{table_like, to_fill};
-use crate::ddl_translate::PreviewRow;
+use crate::schema_change::PreviewRow;
 
 const ONLY_HERE: &str =
     "the table is private to this session, so no DDL job, schema version or metadata lock is needed";

@@ -18,7 +18,7 @@ use ilmenite_session::statement::{DiscardSink, column_definitions, describe_for_
 use ilmenite_types::FieldFlags;
 
 use super::change::{BEING_FILLED, is_there, own, take_place};
-use crate::ddl_translate::{submit_and_wait, table_with};
+use crate::schema_change::{submit_and_wait, table_with};
 
 /// The table that CREATE TABLE … SELECT will create, and the columns that the query fills.
 pub(crate) struct CreateSelectPlan {

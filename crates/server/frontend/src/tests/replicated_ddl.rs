@@ -6,7 +6,7 @@ use ilmenite_replica::{Filter, Flavor, SourceInfo, SourceStatement, follow_state
 use ilmenite_session::SessionContext;
 
 use super::{ok, rows};
-use crate::ddl_translate::SourceTranslator;
+use crate::schema_change::SourceTranslator;
 use crate::testing::Node;
 
 /// The time of every statement: 2020-09-13 12:26:40 UTC.

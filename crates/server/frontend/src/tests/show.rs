@@ -13,8 +13,8 @@ use ilmenite_session::{SessionContext, Warnings};
 use ilmenite_types::{DateFlags, Datum};
 use jiff::tz::TimeZone;
 
-use crate::ddl_translate::{TranslateContext, translate};
 use crate::testing::{self, Captured, Node};
+use ilmenite_translate::{TranslateContext, translate};
 
 /// Returns the table that a CREATE TABLE statement defines.
 fn table(text: &str) -> TableInfo {

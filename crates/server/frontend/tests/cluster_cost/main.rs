@@ -7,4 +7,5 @@ mod connection;
 mod contention;
 mod maintenance;
 mod round_trips;
+mod regions;
 mod schema_changes;

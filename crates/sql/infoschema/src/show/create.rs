@@ -7,7 +7,7 @@ use ilmenite_catalog::{
     AutoRandom, CheckInfo, ColumnInfo, DefaultKind, SequenceInfo, TableInfo, ViewCheck, ViewInfo,
 };
 use ilmenite_error::{Error, Result};
-use ilmenite_parser::{SHOWN_TABLE_OPTIONS, TableName};
+use ilmenite_parser::{PRE_SPLIT_REGIONS, SHOWN_TABLE_OPTIONS, TableName};
 use ilmenite_plan::{Privilege, virtual_schema};
 use ilmenite_session::SessionContext;
 use ilmenite_session::rowset::RowSet;
@@ -262,6 +262,9 @@ fn table_text(
     }
     if table.row_id_layout().is_some() {
         let _ = write!(text, " /*T! SHARD_ROW_ID_BITS={} */", table.shard_row_id_bits);
+    }
+    if let Some((name, bits)) = table.options.iter().find(|(name, _)| name == PRE_SPLIT_REGIONS) {
+        let _ = write!(text, " /*T! {name}={bits} */");
     }
     for (name, value) in shown_options(table) {
         let _ = match name {

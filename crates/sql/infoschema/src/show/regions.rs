@@ -65,9 +65,16 @@ pub(super) async fn rows(ctx: &SessionContext, name: &TableName, index: Option<&
             Datum::text(key_text(&region.range.start)),
             Datum::text(key_text(&region.range.end)),
         ];
-        // The store does not expose placement or traffic, so the columns from LEADER_ID to READ_BYTES are
-        // NULL.
-        row.extend(std::iter::repeat_n(Datum::Null, 6));
+        row.extend(match &region.replicas {
+            Some(replicas) => [
+                Datum::Int(replicas.leader_peer as i64),
+                Datum::Int(replicas.leader_store as i64),
+                Datum::text(Vec::from_iter(replicas.peers.iter().map(u64::to_string)).join(", ")),
+            ],
+            None => [Datum::Null, Datum::Null, Datum::Null],
+        });
+        // The store does not expose the columns from SCATTERING to READ_BYTES.
+        row.extend(std::iter::repeat_n(Datum::Null, 3));
         row.extend([
             Datum::UInt(region.approximate_bytes.div_ceil(1 << 20)),
             Datum::UInt(region.approximate_keys),

@@ -18,7 +18,7 @@ use ilmenite_session::SessionContext;
 use ilmenite_session::simulation::{HypotheticalPlanner, changed_tables, check_written_constants};
 use ilmenite_session::statement::run_query_into;
 
-use crate::ddl_translate::{FindingKind, PreviewRow, Previewer, nothing_to_drop};
+use crate::schema_change::{FindingKind, PreviewRow, Previewer, nothing_to_drop};
 use crate::set::run_set;
 use crate::statement::preparable::check_preparable;
 

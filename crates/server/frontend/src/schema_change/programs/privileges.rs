@@ -7,8 +7,8 @@ use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 
 use super::routines::routine_kind;
-use crate::ddl_translate::definer::check_definer;
-use crate::ddl_translate::privileges::{on_database, refuse_virtual};
+use crate::schema_change::definer::check_definer;
+use crate::schema_change::privileges::{on_database, refuse_virtual};
 
 /// Checks the privileges on the statement's objects. The DEFINER clause and the table of DROP TRIGGER are
 /// checked when the statement is translated.

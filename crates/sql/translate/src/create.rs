@@ -5,20 +5,38 @@ use ilmenite_alter::{CreateTable as NewTable, DdlError, DdlStatement, IndexPart,
 use ilmenite_catalog::{Checks, ColumnInfo, TableInfo};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::declared_type::collation_said;
-use ilmenite_parser::{CreateTable, TableOptions};
+use ilmenite_parser::{CreateTable, PRE_SPLIT_REGIONS, TableOptions};
 use ilmenite_session::Warnings;
 use ilmenite_types::Collation;
 
 use super::column::{check_info, declared_column};
 use super::foreign_key::foreign_key;
 use super::generated_key::add_generated_key;
-use super::id_sharding::{auto_random, row_id_bits};
+use super::id_sharding::{auto_random, is_commented, pre_split_bits, row_id_bits, without_comments};
 use super::index::{check_primary_parts, column_key, index_spec};
 use super::partition::partition_info;
 use super::{TranslateContext, check_engine};
 
 /// Translates CREATE TABLE. For CREATE TABLE … SELECT, `selected` holds the query's output columns.
-pub(super) fn create_table(
+pub fn create_table(
+    create: &CreateTable,
+    selected: Vec<ColumnInfo>,
+    ctx: &TranslateContext<'_>,
+    warnings: &mut Warnings,
+) -> Result<DdlStatement> {
+    if create.columns.iter().any(is_commented) {
+        let is_valid = match create_as_written(create, selected.clone(), ctx, &mut warnings.clone()) {
+            Ok(DdlStatement::CreateTable(new)) => build_table(&new).is_ok(),
+            _ => false,
+        };
+        if !is_valid {
+            return create_as_written(&without_comments(create, warnings), selected, ctx, warnings);
+        }
+    }
+    create_as_written(create, selected, ctx, warnings)
+}
+
+fn create_as_written(
     create: &CreateTable,
     selected: Vec<ColumnInfo>,
     ctx: &TranslateContext<'_>,
@@ -131,6 +149,10 @@ fn apply_options(new: &mut NewTable, create: &CreateTable, warnings: &mut Warnin
     {
         new.table.shard_row_id_bits = row_id_bits(bits, &table, warnings);
     }
+    if new.table.shard_row_id_bits == 0 && !new.table.auto_random.is_set() && pre_split_bits(&new.table) > 0 {
+        warnings.warn(&Error::option_ignored(PRE_SPLIT_REGIONS));
+        new.table.set_option(PRE_SPLIT_REGIONS, None);
+    }
     Ok(())
 }
 
@@ -183,7 +205,7 @@ fn with_selected(mut defined: Vec<ColumnInfo>, selected: Vec<ColumnInfo>) -> Vec
     defined
 }
 
-pub(super) fn auto_id_cache(options: &TableOptions) -> i64 {
+pub(crate) fn auto_id_cache(options: &TableOptions) -> i64 {
     let size = options.auto_id_cache.unwrap_or(0);
     i64::try_from(size).unwrap_or(i64::MAX)
 }

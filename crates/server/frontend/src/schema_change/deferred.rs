@@ -10,10 +10,7 @@ use ilmenite_error::{Error, Result, code};
 use ilmenite_parser::Ddl;
 use ilmenite_session::temporary_tables::TemporaryTables;
 use ilmenite_session::{SessionContext, Warnings};
-
-use super::fulltext::settings_in;
-use super::session_settings::SessionSettings;
-use super::translate;
+use ilmenite_translate::{SessionSettings, settings_in, translate};
 
 /// Returns the settings with which a job can translate the session's statement `ddl` again. Returns `None` if
 /// the translation depends on no definition. Also returns `None`, after the earlier jobs have finished, if the
@@ -65,7 +62,8 @@ pub(super) async fn wait_for_earlier_jobs(ctx: &SessionContext, ddl: &Ddl) -> Re
         ctx.vars.table_lock_wait_timeout,
         ctx.engine.ddl.wait_for_jobs_on(&table),
     );
-    ctx.interruptible(async { Ok(waiting.await.map_err(|_| Error::lock_wait_timeout())??) })
+    ctx.statement
+        .until_stopped(async { Ok(waiting.await.map_err(|_| Error::lock_wait_timeout())??) })
         .await
 }
 

@@ -9,13 +9,13 @@ use ilmenite_error::{Result, WarningLevel, code};
 use ilmenite_parser::Ddl;
 use ilmenite_plan::Privilege;
 use ilmenite_session::{NodeRequest, SessionContext};
+use ilmenite_translate::preceding_sort;
 use serde::Serialize;
 
 use super::definitions::{DefinitionChange, definition_changes};
 use super::impact::ImpactFinder;
 use super::instant::{asks_for_instant, check_instant};
 use super::privileges::check_ddl_privileges;
-use super::row_order::preceding_sort;
 use super::run::{job_settings, job_statement};
 use crate::temporary_tables::preview::{RemainingChange, preview_own};
 
@@ -132,7 +132,10 @@ pub(crate) struct Previewer {
 impl Previewer {
     pub(crate) async fn begin(ctx: &SessionContext) -> Result<Previewer> {
         Ok(Previewer {
-            simulation: ctx.interruptible(ctx.engine.ddl.simulate().err_into()).await?,
+            simulation: ctx
+                .statement
+                .until_stopped(ctx.engine.ddl.simulate().err_into())
+                .await?,
             impact: ImpactFinder::default(),
         })
     }
@@ -199,7 +202,8 @@ impl Previewer {
         let before = self.simulation.schema();
         // The preview reads from the store, which may be slow or unavailable, so it must be cancellable.
         let preview = ctx
-            .interruptible(self.simulation.apply(request).err_into())
+            .statement
+            .until_stopped(self.simulation.apply(request).err_into())
             .await?;
         let after = self.simulation.schema();
         for warning in &preview.warnings {

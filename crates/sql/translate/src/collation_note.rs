@@ -7,7 +7,7 @@ use ilmenite_types::{Charset, Collation};
 
 /// Adds a note for each character set that `ddl` specifies without a collation, and that gets a `_bin`
 /// collation as a result. `utf8mb4` is the value of `default_collation_for_utf8mb4`.
-pub(super) fn note_binary_defaults(ddl: &Ddl, utf8mb4: Collation, warnings: &mut Warnings) {
+pub(crate) fn note_binary_defaults(ddl: &Ddl, utf8mb4: Collation, warnings: &mut Warnings) {
     match ddl {
         Ddl::CreateDatabase { options, .. } | Ddl::AlterDatabase { options, .. } => {
             add_notes(bare_charset(options).into_iter(), utf8mb4, warnings);
@@ -29,11 +29,7 @@ pub(super) fn note_binary_defaults(ddl: &Ddl, utf8mb4: Collation, warnings: &mut
 }
 
 /// Does the same as `note_binary_defaults` for a table definition.
-pub(super) fn note_binary_defaults_of_table(
-    create: &CreateTable,
-    utf8mb4: Collation,
-    warnings: &mut Warnings,
-) {
+pub fn note_binary_defaults_of_table(create: &CreateTable, utf8mb4: Collation, warnings: &mut Warnings) {
     let of_columns = create.columns.iter().filter_map(bare_column_charset);
     let charsets = bare_charset(&create.options.charset)
         .into_iter()

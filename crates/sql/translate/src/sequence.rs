@@ -6,7 +6,7 @@ use ilmenite_parser::SequenceDef;
 
 use super::TranslateContext;
 
-pub(super) fn define(def: &SequenceDef, ctx: &TranslateContext<'_>) -> Result<DdlStatement> {
+pub(crate) fn define(def: &SequenceDef, ctx: &TranslateContext<'_>) -> Result<DdlStatement> {
     let sequence = ctx.target(&def.name)?;
     let said = &def.options;
     let options = SequenceOptions {

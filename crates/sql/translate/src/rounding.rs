@@ -81,7 +81,7 @@ fn new_keys(actions: &[Action]) -> Vec<ForeignKeySpec> {
 }
 
 /// Gives the columns that the statement defines the method of their partners in foreign keys.
-pub(super) fn align_defined_columns(view: &SchemaView, statement: &mut DdlStatement) {
+pub(crate) fn align_defined_columns(view: &SchemaView, statement: &mut DdlStatement) {
     match statement {
         DdlStatement::CreateTable(new) => {
             let columns = new.table.columns.iter_mut();
@@ -101,11 +101,7 @@ pub(super) fn align_defined_columns(view: &SchemaView, statement: &mut DdlStatem
 }
 
 /// Returns the job that must convert existing columns before the request's job can run.
-pub(super) fn preceding_conversion(
-    view: &SchemaView,
-    request: &JobRequest,
-    zone: &TimeZone,
-) -> Option<JobRequest> {
+pub fn preceding_conversion(view: &SchemaView, request: &JobRequest, zone: &TimeZone) -> Option<JobRequest> {
     let (name, converted) = match &request.statement {
         DdlStatement::AlterTable { table, actions } => {
             let keys = new_keys(actions);

@@ -12,7 +12,7 @@ use ilmenite_parser::{CheckDef, ColumnDef, expression_text, literal_value, sql};
 use ilmenite_session::Warnings;
 
 /// The session and table settings that a column definition depends on.
-pub(super) struct ColumnContext {
+pub(crate) struct ColumnContext {
     /// The defaults for string columns that specify no collation.
     pub collations: CollationDefaults,
     pub dates: DateFlags,
@@ -24,7 +24,7 @@ pub(super) struct ColumnContext {
 
 /// Works like `column_info`. Without strict mode, an empty default of a BLOB, TEXT or JSON column is dropped with
 /// a warning, as in MySQL.
-pub(super) fn declared_column(
+pub(crate) fn declared_column(
     def: &ColumnDef,
     ctx: &ColumnContext,
     warnings: &mut Warnings,
@@ -45,25 +45,25 @@ pub(super) fn declared_column(
 
 /// Builds the catalog's representation of a column. Key flags are not set here, because they are derived from
 /// the table's indexes.
-pub(super) fn column_info(
+pub(crate) fn column_info(
     def: &ColumnDef,
     ctx: &ColumnContext,
     warnings: &mut Warnings,
 ) -> Result<ColumnInfo> {
     let mut field_type = field_type(&def.name, &def.data_type, ctx.collations)?;
     let numeric = field_type.is_integer() || matches!(field_type.tp, TypeCode::Float | TypeCode::Double);
-    if def.auto_increment && !numeric {
+    if def.generates_ids() && !numeric {
         return Err(Error::wrong_column_spec(&def.name));
     }
     let generated = generated(def)?;
-    let not_null = def.nullable == Some(false) || def.primary || def.auto_increment;
+    let not_null = def.nullable == Some(false) || def.primary || def.generates_ids();
     if def.primary && def.nullable == Some(true) {
         return Err(Error::primary_cant_have_null());
     }
     field_type.flags.set(FieldFlags::NOT_NULL, not_null);
     field_type
         .flags
-        .set(FieldFlags::AUTO_INCREMENT, def.auto_increment);
+        .set(FieldFlags::AUTO_INCREMENT, def.generates_ids());
     if let Some(on_update) = &def.on_update {
         let fits = current_timestamp(on_update) == Some(field_type.decimal.max(0) as u64)
             && matches!(field_type.tp, TypeCode::DateTime | TypeCode::Timestamp);
@@ -76,14 +76,14 @@ pub(super) fn column_info(
         Some(expr) => default_of(&def.name, expr, &field_type, ctx, warnings)?,
         None => ColumnDefault::None,
     };
-    if def.auto_increment && !matches!(default, ColumnDefault::None) {
+    if def.generates_ids() && !matches!(default, ColumnDefault::None) {
         return Err(Error::invalid_default(&def.name));
     }
     if matches!(default, ColumnDefault::Null) && not_null {
         return Err(Error::invalid_default(&def.name));
     }
     let without =
-        not_null && !def.auto_increment && def.generated.is_none() && matches!(default, ColumnDefault::None);
+        not_null && !def.generates_ids() && def.generated.is_none() && matches!(default, ColumnDefault::None);
     field_type.flags.set(FieldFlags::NO_DEFAULT_VALUE, without);
     let (default, default_is_expr) = match default {
         ColumnDefault::None | ColumnDefault::Null => (None, false),
@@ -118,7 +118,7 @@ fn generated(def: &ColumnDef) -> Result<GeneratedColumnInfo> {
     };
     let given = [
         (def.default.is_some(), "DEFAULT"),
-        (def.auto_increment, "AUTO_INCREMENT"),
+        (def.generates_ids(), "AUTO_INCREMENT"),
         (def.on_update.is_some(), "ON UPDATE"),
     ];
     if let Some((_, what)) = given.iter().find(|(given, _)| *given) {
@@ -137,7 +137,7 @@ fn generated(def: &ColumnDef) -> Result<GeneratedColumnInfo> {
 
 /// Converts a CHECK definition to the form that the DDL job expects. A column-level constraint may refer only
 /// to its own column.
-pub(super) fn check_info(def: &CheckDef) -> CheckInfo {
+pub(crate) fn check_info(def: &CheckDef) -> CheckInfo {
     CheckInfo {
         id: 0,
         name: Name::new(def.name.as_deref().unwrap_or_default()),
@@ -152,7 +152,7 @@ pub(super) fn check_info(def: &CheckDef) -> CheckInfo {
 
 /// The DEFAULT clause of a column definition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum ColumnDefault {
+pub(crate) enum ColumnDefault {
     None,
     Null,
     /// A constant, formatted as the column's type prints it. A TIMESTAMP is in UTC.
@@ -209,7 +209,7 @@ fn as_stored(value: Datum, field_type: &FieldType, column: &str, warnings: &mut 
 }
 
 /// Validates a default value against the column's type. Fails with error 1067 if the value does not fit.
-pub(super) fn default_of(
+pub(crate) fn default_of(
     column: &str,
     expr: &sql::Expr,
     field_type: &FieldType,
@@ -349,7 +349,7 @@ fn default_text(expr: &sql::Expr, ctx: &ColumnContext) -> String {
 }
 
 /// Rewrites a default expression so that references to sequences in database `from` refer to database `to`.
-pub(crate) fn with_sequences_of(default: &str, from: &Name, to: &str) -> Result<String> {
+pub fn with_sequences_of(default: &str, from: &Name, to: &str) -> Result<String> {
     if !default.contains("nextval(") {
         return Ok(default.to_owned());
     }

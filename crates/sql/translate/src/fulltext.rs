@@ -20,7 +20,7 @@ const SERVER_TABLE: &str = "innodb_ft_server_stopword_table";
 const MAX_STOPWORD_BYTES: usize = 64 << 10;
 
 /// Returns the default settings for the parser that an index names, or `None` if it is not a FULLTEXT index.
-pub(super) fn default_settings(def: &IndexDef) -> Result<Option<Box<FulltextInfo>>> {
+pub(crate) fn default_settings(def: &IndexDef) -> Result<Option<Box<FulltextInfo>>> {
     if def.kind != IndexKind::Fulltext {
         return Ok(None);
     }
@@ -38,7 +38,7 @@ pub(super) fn default_settings(def: &IndexDef) -> Result<Option<Box<FulltextInfo
 }
 
 /// Returns the settings of the statement's new FULLTEXT indexes.
-pub(super) fn settings_in(statement: &mut DdlStatement) -> Vec<&mut FulltextInfo> {
+pub fn settings_in(statement: &mut DdlStatement) -> Vec<&mut FulltextInfo> {
     let mut specs: Vec<&mut IndexSpec> = Vec::new();
     match statement {
         DdlStatement::CreateTable(create) => specs.extend(&mut create.indexes),
@@ -58,7 +58,7 @@ pub(super) fn settings_in(statement: &mut DdlStatement) -> Vec<&mut FulltextInfo
 }
 
 /// Replaces the default settings of the statement's new FULLTEXT indexes with those of the session.
-pub(super) async fn apply_settings(ctx: &SessionContext, statement: &mut DdlStatement) -> Result<()> {
+pub async fn apply_settings(ctx: &SessionContext, statement: &mut DdlStatement) -> Result<()> {
     let all = settings_in(statement);
     if all.is_empty() {
         return Ok(());
@@ -103,11 +103,7 @@ async fn stopwords(ctx: &SessionContext) -> Result<Option<StopwordList>> {
 
 /// Reads the stopword table `name`, which has the form `database/table`. Fails with error 1231 for `variable`
 /// if the table is unsuitable.
-pub(crate) async fn read_stopword_table(
-    ctx: &SessionContext,
-    variable: &str,
-    name: &str,
-) -> Result<StopwordList> {
+pub async fn read_stopword_table(ctx: &SessionContext, variable: &str, name: &str) -> Result<StopwordList> {
     let refused = |reason: &str| Error::variable_refused(variable, name, reason);
     let (database, table) = name
         .split_once('/')

@@ -12,22 +12,20 @@ use ilmenite_parser::{AlterAction, CreateTable, Ddl};
 use ilmenite_session::rowset::{RowSet, int_column};
 use ilmenite_session::table_locks::renames_of;
 use ilmenite_session::{SessionContext, Warnings};
+use ilmenite_translate::{
+    SessionSettings, TranslateContext, apply_settings, create_table, for_cluster_version,
+    note_binary_defaults_of_table, preceding_conversion, preceding_sort, translate,
+};
 use ilmenite_types::{Datum, portable_zone_name};
 use ilmenite_vars::Scope;
 
-use super::collation_note::note_binary_defaults_of_table;
-use super::create::create_table;
 use super::deferred::{depends_on_definition, settings_for_job, wait_for_earlier_jobs};
-use super::fulltext::apply_settings;
 use super::instant::{asks_for_instant, check_instant};
 use super::privileges::check_ddl_privileges;
 use super::programs::{run_program_ddl, translate_program};
 use super::progress::{beside, follow, report};
-use super::rounding::preceding_conversion;
-use super::row_order::preceding_sort;
-use super::session_settings::SessionSettings;
 use super::view::create_view;
-use super::{TranslateContext, translate};
+use crate::regions::{new_table_of, pre_split};
 use crate::temporary_tables::change::run_own;
 
 /// Translates a DDL statement, submits its job and waits for it. With `ilmenite_ddl_async`, ALTER TABLE
@@ -38,6 +36,13 @@ pub(crate) async fn run(
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
     check_ddl_privileges(ctx, ddl)?;
+    let adjusted = match ddl {
+        Ddl::CreateTable(create) => Box::pin(for_cluster_version(ctx, create))
+            .await?
+            .map(Ddl::CreateTable),
+        _ => None,
+    };
+    let ddl = adjusted.as_ref().unwrap_or(ddl);
     if let Some(outcome) = Box::pin(run_own(ctx, ddl)).await? {
         return Ok(outcome);
     }
@@ -93,7 +98,11 @@ pub(crate) async fn run(
         return answer.send(sink).await;
     }
     let (running, renames) = (ctx.statement.clone(), renames_of(&request.statement));
+    let new_table = new_table_of(&request.statement, &ctx.schema());
     beside(Box::pin(run_request(ctx, request)), report(&running, sink)).await?;
+    if let Some(name) = new_table {
+        Box::pin(pre_split(ctx, &name)).await;
+    }
     if matches!(ddl, Ddl::DropTables { .. }) {
         ctx.table_locks.end_if_all_dropped(&ctx.engine.catalog.view());
     }
@@ -144,6 +153,8 @@ pub(crate) async fn table_with(
     create: &CreateTable,
     selected: Vec<ColumnInfo>,
 ) -> Result<TableInfo> {
+    let adjusted = for_cluster_version(ctx, create).await?;
+    let create = adjusted.as_ref().unwrap_or(create);
     note_binary_defaults_of_table(create, ctx.vars.utf8mb4_collation, &mut ctx.warnings);
     let mut statement = with_warnings(ctx, |ctx, warnings| create_table(create, selected, ctx, warnings))?;
     apply_settings(ctx, &mut statement).await?;
@@ -293,7 +304,8 @@ pub(crate) async fn run_request(ctx: &mut SessionContext, request: JobRequest) -
 /// Submits a job for which the session will wait.
 pub(crate) async fn submit(ctx: &SessionContext, request: JobRequest) -> Result<JobId> {
     ctx.statement.check()?;
-    ctx.interruptible(ilmenite_migrate::check_on_old_server(&ctx.engine, &request))
+    ctx.statement
+        .until_stopped(ilmenite_migrate::check_on_old_server(&ctx.engine, &request))
         .await?;
     Ok(ctx.engine.ddl.submit(request).await?)
 }

@@ -9,7 +9,7 @@ use ilmenite_session::SessionContext;
 use ilmenite_types::{Collation, FieldType};
 use ilmenite_vars::Scope;
 
-use crate::ddl_translate::definer::{accept_definer, named_definer};
+use crate::schema_change::definer::{accept_definer, named_definer};
 
 const MAX_NAME_CHARS: usize = 64;
 

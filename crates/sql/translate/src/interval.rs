@@ -9,7 +9,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_parser::PartitionInterval;
 use ilmenite_types::{DateFlags, Datum, FieldType, Time};
 
-pub(super) const MAX_PARTITIONS: u64 = 8192;
+pub(crate) const MAX_PARTITIONS: u64 = 8192;
 
 /// The exclusive upper bound of a RANGE partition.
 #[derive(Debug, Clone, Copy, PartialEq, PartialOrd)]
@@ -84,10 +84,10 @@ impl PartitionUpperBound {
 
 /// A callback that evaluates a constant expression and returns the value in the catalog's text form. The
 /// second argument names the clause or partition, for error messages.
-pub(super) type BoundEvaluator<'v> = &'v dyn Fn(&str, &str) -> Result<String>;
+pub(crate) type BoundEvaluator<'v> = &'v dyn Fn(&str, &str) -> Result<String>;
 
 /// Computes interval partitions for a table that is, or will be, partitioned by RANGE.
-pub(super) struct IntervalPartitioner<'v> {
+pub(crate) struct IntervalPartitioner<'v> {
     pub value_of: BoundEvaluator<'v>,
     /// The type of the partitioning column or expression.
     pub ty: FieldType,
@@ -97,7 +97,7 @@ pub(super) struct IntervalPartitioner<'v> {
 
 impl IntervalPartitioner<'_> {
     /// Generates the partitions of an INTERVAL clause. `width` must be positive.
-    pub(super) fn definitions(&self, by: &PartitionInterval, width: i64) -> Result<Vec<PartitionDefinition>> {
+    pub(crate) fn definitions(&self, by: &PartitionInterval, width: i64) -> Result<Vec<PartitionDefinition>> {
         let width = IntervalWidth::given(width, by.unit);
         let first = self.given(&by.first, "FIRST PARTITION")?;
         let last = self.given(&by.last, "LAST PARTITION")?;
@@ -120,7 +120,7 @@ impl IntervalPartitioner<'_> {
 
     /// Returns the partitions that FIRST PARTITION drops: all before the partition whose bound is `end`,
     /// except the partition reserved for NULL values.
-    pub(super) fn before(&self, partition: &PartitionInfo, end: &str) -> Result<Vec<Name>> {
+    pub(crate) fn before(&self, partition: &PartitionInfo, end: &str) -> Result<Vec<Name>> {
         let end = self.text(self.given(end, "FIRST PARTITION")?);
         let has_null = ends_at(&partition.definitions[0], &self.least());
         let from = usize::from(has_null);
@@ -140,7 +140,7 @@ impl IntervalPartitioner<'_> {
     }
 
     /// Returns the partitions that LAST PARTITION adds to extend the table up to the bound `end`.
-    pub(super) fn up_to(&self, partition: &PartitionInfo, end: &str) -> Result<Vec<PartitionDefinition>> {
+    pub(crate) fn up_to(&self, partition: &PartitionInfo, end: &str) -> Result<Vec<PartitionDefinition>> {
         let last = self.given(end, "LAST PARTITION")?;
         let mut known = &partition.definitions[..];
         if known.last().is_some_and(|one| ends_at(one, "MAXVALUE")) {

@@ -1,37 +1,25 @@
 //! Translates parsed DDL statements into requests for the `ddl` crate, and performs the checks that do not
 //! depend on the table's state.
 
+#![warn(unreachable_pub)]
+
 mod alter;
 mod collation_note;
 mod column;
 mod create;
-mod deferred;
-mod definer;
-mod definitions;
-mod dependents;
 mod foreign_key;
 mod fulltext;
 mod generated_key;
 mod id_sharding;
-mod impact;
 mod index;
-mod instant;
 mod interval;
-mod job_host;
 mod partition;
-mod preview;
-mod privileges;
-mod programs;
-mod progress;
-mod replicated;
 mod rounding;
 mod row_order;
-mod run;
 mod sequence;
 mod session_settings;
 #[cfg(test)]
 mod tests;
-mod view;
 
 use ilmenite_alter::{AlterAction as Action, DdlStatement, IndexSpec, TableName as Target};
 use ilmenite_catalog::{Name, SchemaView, TableRef};
@@ -45,24 +33,20 @@ use jiff::tz::TimeZone;
 
 use alter::{alter_table, drop_index};
 use column::ColumnContext;
-use create::create_table;
 use index::index_spec;
 
-pub(crate) use column::with_sequences_of;
-pub(crate) use definer::check_definer;
-pub(crate) use fulltext::read_stopword_table;
-pub(crate) use job_host::SqlHost;
-pub(crate) use partition::check_partitions_named;
-pub(crate) use preview::{
-    FindingKind, PreviewRow, Previewer, in_the_way, preview, warn_of_breakage, what_it_takes,
-};
-pub(crate) use privileges::check_ddl_privileges;
-pub(crate) use programs::{nothing_to_drop, routine_kind};
-pub(crate) use replicated::SourceTranslator;
-pub(crate) use run::{job_settings, run, submit, submit_and_wait, table_with, translated, wait_for_end};
+pub use collation_note::note_binary_defaults_of_table;
+pub use column::with_sequences_of;
+pub use create::create_table;
+pub use fulltext::{apply_settings, read_stopword_table, settings_in};
+pub use id_sharding::{for_cluster_version, pre_split_bits};
+pub use partition::check_partitions_named;
+pub use rounding::preceding_conversion;
+pub use row_order::preceding_sort;
+pub use session_settings::SessionSettings;
 
 /// The session settings and schema that DDL translation depends on.
-pub(crate) struct TranslateContext<'a> {
+pub struct TranslateContext<'a> {
     pub database: Option<&'a str>,
     pub view: &'a SchemaView,
     pub temp_tables: &'a TemporaryTables,
@@ -171,11 +155,7 @@ fn recover(what: &Recover, ctx: &TranslateContext<'_>) -> Result<DdlStatement> {
 
 /// Translates a parsed DDL statement into a request for the `ddl` crate. Clauses that are accepted but
 /// ignored add a warning.
-pub(crate) fn translate(
-    ddl: &Ddl,
-    ctx: &TranslateContext<'_>,
-    warnings: &mut Warnings,
-) -> Result<DdlStatement> {
+pub fn translate(ddl: &Ddl, ctx: &TranslateContext<'_>, warnings: &mut Warnings) -> Result<DdlStatement> {
     collation_note::note_binary_defaults(ddl, ctx.utf8mb4_collation, warnings);
     let mut statement = match ddl {
         Ddl::CreateDatabase {

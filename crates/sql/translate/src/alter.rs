@@ -18,7 +18,7 @@ use super::column::{ColumnContext, ColumnDefault, check_info, declared_column, d
 use super::create::auto_id_cache;
 use super::foreign_key::foreign_key;
 use super::generated_key::loses_key;
-use super::id_sharding::{auto_random_action, row_id_bits};
+use super::id_sharding::{auto_random_action, existing_auto_random, for_alter, row_id_bits};
 use super::index::{check_primary_parts, column_key};
 use super::partition::{check_partitions_named, partition_change, partition_info};
 use super::row_order::row_order;
@@ -31,7 +31,7 @@ fn position(position: &Option<ColumnPosition>) -> Option<Position> {
     })
 }
 
-pub(super) fn alter_table(
+pub(crate) fn alter_table(
     table: &TableName,
     clauses: &[AlterAction],
     online: &OnlineOptions,
@@ -347,6 +347,7 @@ impl AlterTableTranslator<'_> {
         place: &Option<ColumnPosition>,
         if_not_exists: bool,
     ) -> Result<()> {
+        let column = &*for_alter(column, Default::default(), self.warnings);
         let mut info = declared_column(column, &self.column_ctx, self.warnings)?;
         let ctx = self.ctx;
         let table = ctx.table(&self.target).cloned().unwrap_or_default();
@@ -357,7 +358,7 @@ impl AlterTableTranslator<'_> {
             if_not_exists,
         });
         self.actions
-            .extend(auto_random_action(Some(&table), None, column)?);
+            .extend(auto_random_action(Default::default(), column)?);
         self.actions
             .extend(column_key(column).map(|(index, _)| Action::AddIndex(index)));
         let checks = column.checks.iter().map(check_info);
@@ -371,6 +372,8 @@ impl AlterTableTranslator<'_> {
         column: &ColumnDef,
         place: &Option<ColumnPosition>,
     ) -> Result<()> {
+        let auto_random = existing_auto_random(self.ctx.table(&self.target).map(|table| &**table), name);
+        let column = &*for_alter(column, auto_random, self.warnings);
         let mut info = declared_column(column, &self.column_ctx, self.warnings)?;
         let before = existing_column(self.ctx, &self.target, name);
         let in_primary = before
@@ -390,9 +393,7 @@ impl AlterTableTranslator<'_> {
             column: Box::new(info),
             position: position(place),
         });
-        let table = self.ctx.table(&self.target).map(|table| &**table);
-        self.actions
-            .extend(auto_random_action(table, Some(name), column)?);
+        self.actions.extend(auto_random_action(auto_random, column)?);
         self.actions
             .extend(column_key(column).map(|(index, _)| Action::AddIndex(index)));
         let checks = column.checks.iter().map(check_info);
@@ -490,7 +491,7 @@ impl AlterTableTranslator<'_> {
 }
 
 /// Returns the action for DROP INDEX. The name PRIMARY refers to the primary key.
-pub(super) fn drop_index(name: &str, if_exists: bool) -> Action {
+pub(crate) fn drop_index(name: &str, if_exists: bool) -> Action {
     if name.eq_ignore_ascii_case("PRIMARY") {
         return Action::DropPrimaryKey;
     }

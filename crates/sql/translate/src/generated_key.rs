@@ -11,7 +11,7 @@ use super::column::{ColumnContext, column_info};
 use super::index::column_key;
 
 /// Adds the generated invisible primary key to a new table that has no primary key.
-pub(super) fn add_generated_key(
+pub(crate) fn add_generated_key(
     create: &CreateTable,
     columns: &mut Vec<ColumnInfo>,
     indexes: &mut Vec<IndexSpec>,
@@ -79,7 +79,7 @@ fn key_column() -> ColumnDef {
 }
 
 /// Returns whether an ALTER TABLE drops the table's primary key without adding another.
-pub(super) fn loses_key(table: &TableInfo, actions: &[AlterAction]) -> bool {
+pub(crate) fn loses_key(table: &TableInfo, actions: &[AlterAction]) -> bool {
     let has_key = |table: &TableInfo| table.pk_is_handle || table.primary_index().is_some();
     // Errors are ignored here because the DDL job reports them.
     has_key(table)

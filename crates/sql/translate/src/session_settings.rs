@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::TranslateContext;
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct SessionSettings {
+pub struct SessionSettings {
     database: Option<String>,
     sql_mode: u64,
     /// The client's character set, if its statements have been converted to UTF-8.
@@ -40,7 +40,7 @@ fn date_flags(mode: SqlMode) -> DateFlags {
 }
 
 impl SessionSettings {
-    pub(super) fn new(ctx: &SessionContext) -> Result<Self> {
+    pub fn new(ctx: &SessionContext) -> Result<Self> {
         // On the source, a cast in an index had its character set's default collation.
         let connection_collation = match ctx.is_replicating {
             true => ctx.vars.utf8mb4_collation,
@@ -62,7 +62,7 @@ impl SessionSettings {
         })
     }
 
-    pub(super) fn context<'a>(
+    pub fn context<'a>(
         &'a self,
         view: &'a SchemaView,
         temp_tables: &'a TemporaryTables,
@@ -90,7 +90,7 @@ impl SessionSettings {
     }
 
     /// Parses the text of a DDL statement as the session did.
-    pub(super) fn parse(&self, text: &str) -> Result<Ddl> {
+    pub fn parse(&self, text: &str) -> Result<Ddl> {
         let mode = LexMode {
             charset: self.client_charset.as_deref().and_then(Charset::by_name),
             ..stored_lex_mode(SqlMode(self.sql_mode))

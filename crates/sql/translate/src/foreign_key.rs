@@ -10,7 +10,7 @@ use super::TranslateContext;
 /// Translates a foreign key of the table `of`. `earlier` is the number of indexes declared inside column
 /// definitions. It is added to `def.keys_before`, which counts only table-level indexes, to give the position
 /// of the foreign key's implicit index.
-pub(super) fn foreign_key(
+pub(crate) fn foreign_key(
     def: &ForeignKeyDef,
     earlier: usize,
     of: &Target,

@@ -12,7 +12,7 @@ use ilmenite_types::FieldFlags;
 
 /// Returns the action that sorts the rows of `table`, if `clauses` have an ORDER BY. `actions` are the
 /// translated other clauses. Adds a warning instead if the ORDER BY has no effect.
-pub(super) fn row_order(
+pub(crate) fn row_order(
     table: Option<&TableInfo>,
     (clauses, actions): (&[AlterAction], &[Action]),
     online: &OnlineOptions,
@@ -63,7 +63,7 @@ pub(super) fn row_order(
 
 /// Returns the job that must sort the table before `request` runs, if `request` both sorts and numbers the rows.
 /// MySQL numbers the sorted rows, whereas a job numbers the rows before it copies them.
-pub(super) fn preceding_sort(request: &JobRequest) -> Option<JobRequest> {
+pub fn preceding_sort(request: &JobRequest) -> Option<JobRequest> {
     let DdlStatement::AlterTable { table, actions } = &request.statement else {
         return None;
     };

@@ -18,7 +18,7 @@ use super::TranslateContext;
 use super::interval::{BoundEvaluator, IntervalPartitioner, MAX_PARTITIONS};
 
 /// Translates a PARTITION BY clause for a table with the given `columns`.
-pub(super) fn partition_info(
+pub(crate) fn partition_info(
     by: &PartitionBy,
     columns: &[ColumnInfo],
     ctx: &TranslateContext<'_>,
@@ -72,7 +72,7 @@ pub(super) fn partition_info(
     })
 }
 
-pub(super) fn partition_change(
+pub(crate) fn partition_change(
     change: &PartitionChange,
     table: Option<&TableRef>,
     ctx: &TranslateContext<'_>,
@@ -159,7 +159,7 @@ pub(super) fn partition_change(
 
 /// Checks that every partition named in a maintenance statement exists and is named only once. `what` is the
 /// operation or table name to show in the error.
-pub(crate) fn check_partitions_named(table: &TableInfo, names: &[String], what: &str) -> Result<()> {
+pub fn check_partitions_named(table: &TableInfo, names: &[String], what: &str) -> Result<()> {
     let partition = table.partition.as_ref().ok_or_else(Error::not_partitioned)?;
     let mut found: Vec<_> = names.iter().map(|name| partition.find(name)).collect();
     found.sort_unstable();

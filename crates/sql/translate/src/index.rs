@@ -9,7 +9,7 @@ use ilmenite_types::{Charset, Collation};
 
 /// Returns the index implied by PRIMARY KEY or UNIQUE in a column definition, and its CLUSTERED or
 /// NONCLUSTERED setting if one is given.
-pub(super) fn column_key(def: &ColumnDef) -> Option<(IndexSpec, Option<bool>)> {
+pub(crate) fn column_key(def: &ColumnDef) -> Option<(IndexSpec, Option<bool>)> {
     if !def.primary && !def.unique {
         return None;
     }
@@ -40,7 +40,7 @@ pub(super) fn column_key(def: &ColumnDef) -> Option<(IndexSpec, Option<bool>)> {
 
 /// Rejects primary key columns that are explicitly declared NULL. Columns without a declaration implicitly
 /// become NOT NULL.
-pub(super) fn check_primary_parts<'d>(
+pub(crate) fn check_primary_parts<'d>(
     primary: &IndexSpec,
     mut columns: impl Iterator<Item = &'d ColumnDef>,
 ) -> Result<()> {
@@ -96,7 +96,7 @@ fn vector_metric(def: &IndexDef, columns: &mut [IndexPart]) -> Result<Option<Vec
 
 /// Translates an index definition. `collation` is the connection's collation, and `implied` is the one that
 /// the table gives to a cast.
-pub(super) fn index_spec(def: &IndexDef, collation: Collation, implied: Collation) -> Result<IndexSpec> {
+pub(crate) fn index_spec(def: &IndexDef, collation: Collation, implied: Collation) -> Result<IndexSpec> {
     let mut columns: Vec<IndexPart> = Vec::with_capacity(def.parts.len());
     for part in &def.parts {
         match part {

@@ -1,0 +1,27 @@
+//! Authorizes, previews and runs schema changes. `ilmenite_translate` turns most statements into requests. Views and
+//! stored programs are translated here, because that needs a session.
+
+mod deferred;
+mod definer;
+mod definitions;
+mod dependents;
+mod impact;
+mod instant;
+mod job_host;
+mod preview;
+mod privileges;
+mod programs;
+mod progress;
+mod replicated;
+mod run;
+mod view;
+
+pub(crate) use definer::check_definer;
+pub(crate) use job_host::SqlHost;
+pub(crate) use preview::{
+    FindingKind, PreviewRow, Previewer, in_the_way, preview, warn_of_breakage, what_it_takes,
+};
+pub(crate) use privileges::check_ddl_privileges;
+pub(crate) use programs::{nothing_to_drop, routine_kind};
+pub(crate) use replicated::SourceTranslator;
+pub(crate) use run::{job_settings, run, submit, submit_and_wait, table_with, translated, wait_for_end};
