@@ -63,7 +63,7 @@ fn count(services: &NodeServices, change: impl FnOnce(&mut SemiSyncState)) {
 /// A timeout is only a warning. An interrupted wait fails, because success would promise too much.
 pub async fn wait_for_replica(ctx: &mut SessionContext, commit_ts: Timestamp) -> Result<()> {
     let mut waiter = Waiter::new(&ctx.engine);
-    let waited = ctx.interruptible(waiter.wait(commit_ts)).await;
+    let waited = ctx.statement.until_stopped(waiter.wait(commit_ts)).await;
     drop(waiter);
     let outcome = "The transaction is committed on this server, but no replica has acknowledged it";
     match waited {

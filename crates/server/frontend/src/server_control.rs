@@ -26,7 +26,7 @@ pub(crate) async fn flush(ctx: &mut SessionContext, targets: &[String]) -> Resul
         return Ok(StatementOutcome::default());
     }
     if let Some(log) = log {
-        ctx.interruptible(log.rotate()).await?;
+        ctx.statement.until_stopped(log.rotate()).await?;
     }
     if has_slow_log {
         flush_slow_log(ctx).await?;
@@ -71,7 +71,7 @@ pub(crate) async fn reset_table(ctx: &mut SessionContext, table: &str) -> Result
 /// Writes the queued entries of the slow query log, and reopens it. A failure is only a warning, because it
 /// must not stop a backup that runs FLUSH LOGS.
 pub(crate) async fn flush_slow_log(ctx: &mut SessionContext) -> Result<()> {
-    if let Err(error) = ctx.interruptible(ctx.engine.slow_log.flush()).await {
+    if let Err(error) = ctx.statement.until_stopped(ctx.engine.slow_log.flush()).await {
         ctx.statement.check()?;
         ctx.warnings.warn(&error);
     }

@@ -27,7 +27,7 @@ impl SessionContext {
             "gtid_executed" => gtids.executed(),
             _ => gtids.purged(),
         };
-        Ok(self.interruptible(reading).await?.into())
+        Ok(self.statement.until_stopped(reading).await?.into())
     }
 
     pub(crate) async fn gtid_values(&self, used: &UsedVariables) -> Result<GtidValues> {

@@ -2,7 +2,6 @@
 //! statement summaries, and propagation of settings.
 
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::sync::{Arc, Weak};
 
 use ilmenite_base::ErrorClass;
@@ -252,7 +251,7 @@ impl SessionContext {
         match self.engine.registry.get(id) {
             // A session that kills itself must still get its outcome.
             Some(_) => killing.await,
-            None => self.interruptible(killing).await,
+            None => self.statement.until_stopped(killing).await,
         }
     }
 
@@ -296,7 +295,7 @@ impl SessionContext {
             let answers = self.engine.ask(&nodes, &question).await?;
             Ok::<_, Error>((nodes, answers))
         };
-        let (nodes, answers) = self.interruptible(others).await?;
+        let (nodes, answers) = self.statement.until_stopped(others).await?;
         for node in nodes {
             let answer = answers.get(&node.id).and_then(|a| serde_json::from_str(a).ok());
             all.push((node.address, answer));
@@ -328,13 +327,5 @@ impl SessionContext {
             self.warnings.push(WarningLevel::Warning, code::unknown, said);
         }
         Ok(())
-    }
-
-    /// Runs `work` until it completes or the statement is interrupted.
-    pub async fn interruptible<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
-        match self.statement.cancel.run_until_cancelled(work).await {
-            Some(result) => result,
-            None => Err(self.statement.stop_error()),
-        }
     }
 }

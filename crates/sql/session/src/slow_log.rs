@@ -90,7 +90,7 @@ pub async fn check_file(ctx: &SessionContext, value: &str) -> Result<()> {
             .map(drop)
             .map_err(refused)
     });
-    ctx.interruptible(checking).await
+    ctx.statement.until_stopped(checking).await
 }
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ pub async fn show_events(
     let Some(log) = BinaryLog::of(&ctx.engine.catalog) else {
         return RowSet::new(columns).send(sink).await;
     };
-    if let Err(error) = ctx.interruptible(log.current()).await {
+    if let Err(error) = ctx.statement.until_stopped(log.current()).await {
         // The stored events are most useful when the log has stopped, so they are still shown.
         ctx.statement.check()?;
         ctx.warnings.warn(&error);

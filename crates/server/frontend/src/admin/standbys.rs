@@ -18,7 +18,8 @@ pub(super) async fn show(ctx: &SessionContext) -> Result<RowSet> {
         text_column("LAST_ERROR", 1024),
     ]);
     let group = ctx
-        .interruptible(async { Ok(ctx.engine.store.group().await?) })
+        .statement
+        .until_stopped(async { Ok(ctx.engine.store.group().await?) })
         .await?;
     for standby in group.into_iter().flat_map(|group| group.standbys) {
         rows.rows.push(vec![
@@ -63,6 +64,6 @@ pub(super) async fn switch_over(ctx: &mut SessionContext) -> Result<RowSet> {
     };
     let mut rows = RowSet::new(vec![text_column("NEW_LEADER", 255)]);
     rows.rows
-        .push(vec![Datum::text(ctx.interruptible(switching).await?)]);
+        .push(vec![Datum::text(ctx.statement.until_stopped(switching).await?)]);
     Ok(rows)
 }

@@ -9,12 +9,16 @@ use ilmenite_types::Datum;
 
 pub(super) async fn show(ctx: &SessionContext) -> Result<RowSet> {
     let status = ctx.engine.catalog.upgrade_status(StandbyReports::Cached);
-    ctx.interruptible(async { Ok(rows(&status.await?)) }).await
+    ctx.statement
+        .until_stopped(async { Ok(rows(&status.await?)) })
+        .await
 }
 
 pub(super) async fn finalize(ctx: &SessionContext) -> Result<RowSet> {
     let status = ctx.engine.catalog.finalize_upgrade();
-    ctx.interruptible(async { Ok(rows(&status.await?)) }).await
+    ctx.statement
+        .until_stopped(async { Ok(rows(&status.await?)) })
+        .await
 }
 
 fn rows(status: &UpgradeStatus) -> RowSet {

@@ -28,7 +28,8 @@ pub(crate) async fn run(
     let warning = match uri {
         Some(uri) => start(ctx, uri).await?,
         None => {
-            ctx.interruptible(BinaryLog::stop_archive(&ctx.engine.catalog))
+            ctx.statement
+                .until_stopped(BinaryLog::stop_archive(&ctx.engine.catalog))
                 .await?
         }
     };
@@ -45,7 +46,8 @@ async fn start(ctx: &SessionContext, uri: &str) -> Result<Option<String>> {
     let storage = open_storage(ctx, uri, StorageAccess::ReadAndWrite, Error::backup_failed).await?;
     let archive = LogArchive::new(&storage, &ctx.statement.cancel);
     let started = ctx
-        .interruptible(log.start_archive(&archive, uri, &ctx.engine.node.cluster_id))
+        .statement
+        .until_stopped(log.start_archive(&archive, uri, &ctx.engine.node.cluster_id))
         .await;
     ctx.statement.check()?;
     started.map_err(|error| Error::backup_failed(&error.message).with_class(error.class()))?;

@@ -62,7 +62,7 @@ impl RestoreSource {
                 })),
             };
         }
-        let caught_up = ctx.interruptible(catch_up(ctx, &archive, at)).await;
+        let caught_up = ctx.statement.until_stopped(catch_up(ctx, &archive, at)).await;
         ctx.statement.check()?;
         let (mut manifest, mut plan) = archive.plan_recovery(at, scope).await.map_err(refused)?;
         let mut warnings = std::mem::take(&mut plan.warnings);
@@ -142,7 +142,8 @@ impl RestoreSource {
                     cancel: &ctx.statement.cancel,
                 };
                 let applied = ctx
-                    .interruptible(roll_forward(&ctx.engine, plan, manifest, &options))
+                    .statement
+                    .until_stopped(roll_forward(&ctx.engine, plan, manifest, &options))
                     .await;
                 ctx.statement.check()?;
                 applied.map_err(|error| Error::restore_failed(&error.message).with_class(error.class()))?;

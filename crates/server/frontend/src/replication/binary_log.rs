@@ -24,7 +24,7 @@ pub(crate) async fn run(
 ) -> Result<StatementOutcome> {
     match statement {
         BinaryLogStatement::Show(what, filter) => {
-            let mut found = ctx.interruptible(listing(ctx, *what)).await?;
+            let mut found = ctx.statement.until_stopped(listing(ctx, *what)).await?;
             apply_filter(ctx, &mut found, filter.as_ref())?;
             return found.send(sink).await;
         }
@@ -32,7 +32,7 @@ pub(crate) async fn run(
         BinaryLogStatement::PurgeTo(file) => {
             ctx.check(Privilege::BinlogAdmin, "", "")?;
             if let Some(log) = BinaryLog::of(&ctx.engine.catalog) {
-                ctx.interruptible(log.purge_to(file)).await?;
+                ctx.statement.until_stopped(log.purge_to(file)).await?;
             }
         }
         BinaryLogStatement::PurgeBefore(time) => {
@@ -42,7 +42,7 @@ pub(crate) async fn run(
             let time = time.ok_or_else(|| Error::wrong_arguments("PURGE LOGS BEFORE"))?;
             let unix_ms = u64::try_from(time.to_unix_micros(&ctx.vars.time_zone)? / 1000).unwrap_or(0);
             if let Some(log) = BinaryLog::of(&ctx.engine.catalog) {
-                ctx.interruptible(log.purge_before(unix_ms)).await?;
+                ctx.statement.until_stopped(log.purge_before(unix_ms)).await?;
             }
         }
     }
@@ -59,8 +59,8 @@ pub(crate) async fn reset(ctx: &mut SessionContext, first_file: Option<u32>) -> 
     let Some(log) = log else {
         return Ok(());
     };
-    let is_archived = ctx.interruptible(log.archive_before_reset()).await?;
-    ctx.interruptible(log.reset(first_file)).await?;
+    let is_archived = ctx.statement.until_stopped(log.archive_before_reset()).await?;
+    ctx.statement.until_stopped(log.reset(first_file)).await?;
     if is_archived {
         let warning = "the archived binary log now has a gap, so point-in-time recovery needs a new backup";
         ctx.warnings.push(WarningLevel::Warning, code::unknown, warning);

@@ -22,7 +22,7 @@ impl Session {
             self.ctx.renew_statement("".into());
             self.entry.begin(self.ctx.statement.clone(), &self.ctx.database);
             let starting = Dump::start(&self.ctx, &self.entry.dump, command, payload);
-            self.ctx.interruptible(starting).await
+            self.ctx.statement.until_stopped(starting).await
         })
     }
 

@@ -35,7 +35,9 @@ pub(crate) async fn show_log(ctx: &SessionContext) -> Result<RowSet> {
         text_column("Message", 1024),
     ]);
     let Some(log) = ctx.engine.store.shipping() else {
-        shown.rows.extend(ctx.interruptible(binary_log_row(ctx)).await?);
+        shown
+            .rows
+            .extend(ctx.statement.until_stopped(binary_log_row(ctx)).await?);
         return Ok(shown);
     };
     let at = |ts: Timestamp| maybe_datetime(Some(ts).filter(|ts| *ts > Timestamp::ZERO), &ctx.vars.time_zone);
@@ -58,7 +60,7 @@ pub(crate) async fn show_log(ctx: &SessionContext) -> Result<RowSet> {
         Datum::UInt(log.waiting_bytes),
         Datum::text(log.error.or(log.gap).unwrap_or_default()),
     ]);
-    match ctx.interruptible(binary_log_row(ctx)).await {
+    match ctx.statement.until_stopped(binary_log_row(ctx)).await {
         Ok(row) => shown.rows.extend(row),
         Err(error) => tracing::warn!(%error, "cannot read the state of the archived binary log"),
     }
