@@ -49,7 +49,7 @@ fn fixed_seeds_pass() {
 /// Guards against an insert that waits for a lock skipping its unique keys, because its hidden row id is in use.
 #[test]
 fn seed_with_a_reused_row_id_passes() {
-    assert_reaches(&[47], &["waiting insert finds its row id in use"]);
+    assert_reaches(&[384, 427, 503, 507, 547], &["waiting insert finds its row id in use"]);
 }
 
 /// The seeds that `fixed_seeds_pass` runs in the fast tier have no FULLTEXT indexes.
@@ -124,12 +124,12 @@ fn deliberate_bugs_are_detected() {
     let mut undetected = Vec::new();
     for mutation in Mutation::ALL {
         let seed = match mutation {
-            Mutation::NoReconcile => 5,
+            Mutation::NoReconcile => 147,
             Mutation::NoLeaseCheck => 57,
-            Mutation::ErrorIsEmpty => 11,
+            Mutation::ErrorIsEmpty => 16,
             Mutation::GapInRanges => 1,
-            Mutation::LockRecordsLeft => 65,
-            Mutation::NoFencing => 4,
+            Mutation::LockRecordsLeft => 69,
+            Mutation::NoFencing => 2,
             Mutation::GoesOnWriting => 24,
             Mutation::EntriesLeft => 7,
             // Random seeds rarely expose this bug, because two rows must have the same index key at a precise
