@@ -18,6 +18,7 @@ from .process import ClusterError, Process, free_port, wait_until
 REGION_BYTES = 8 << 20
 CACHE_BYTES = 256 << 20
 WRITTEN_KEYS = re.compile(r'tikv_scheduler_kv_command_key_write_sum\{type="(\w+)"\} (\d+)')
+INGESTS = re.compile(r'tikv_import_rpc_duration_count\{request="multi-ingest",result="ok"\} (\d+)')
 CONFIGURATION = """\
 # By default the limit follows from the block cache, and a store with a small cache rejects Raft messages.
 memory-usage-limit = "{memory}MiB"
@@ -67,7 +68,8 @@ class Cluster:
         name = f"tikv-{len(self.stores) + len(self.removed_stores) + 1}"
         command = ["tikv-server", f"--pd-endpoints={self.pd.address}", f"--addr={HOST}:{port}"]
         command += [f"--status-addr={HOST}:{status_port}", f"--data-dir={self.home / name}"]
-        command += [f"--config={self.home}/tikv.toml"]
+        # PD gives no replicas to a store whose capacity is nearly used up, and the default is the whole disk.
+        command += [f"--config={self.home}/tikv.toml", "--capacity=16GiB"]
         self.stores.append(Process(name, f"{HOST}:{port}", command, self.home))
         self._status_ports[self.stores[-1]] = status_port
         return self.stores[-1]
@@ -99,16 +101,19 @@ class Cluster:
 
     def written_keys(self) -> Counter[str]:
         """Returns the number of keys that the running stores have written, by command, such as `prewrite`."""
-        without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         total: Counter[str] = Counter()
         for store in filter(Process.is_listening, self.stores):
-            with without_proxy.open(
-                f"http://{HOST}:{self._status_ports[store]}/metrics", timeout=60
-            ) as metrics:
-                total.update(
-                    {command: int(keys) for command, keys in WRITTEN_KEYS.findall(metrics.read().decode())}
-                )
+            total.update({command: int(keys) for command, keys in WRITTEN_KEYS.findall(self._metrics(store))})
         return total
+
+    def ingests(self) -> list[int]:
+        """Returns the number of ingest requests that each store has received. Only leaders receive them."""
+        return [sum(map(int, INGESTS.findall(self._metrics(store)))) for store in self.stores]
+
+    def _metrics(self, store: Process) -> str:
+        without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        with without_proxy.open(f"http://{HOST}:{self._status_ports[store]}/metrics", timeout=60) as metrics:
+            return str(metrics.read().decode())
 
     def serve(self) -> None:
         """Runs the cluster until a signal arrives or one of its processes ends."""

@@ -20,6 +20,8 @@ from .tables import PLAIN, definition, read_rows, show_definition
 
 ROWS = 30_000
 BATCH_ROWS = 2_000
+# The index of this many wide rows needs six ingest subtasks.
+WIDE_ROWS = 480_000
 # This time exceeds the TTL of any lock that a killed node has left.
 ABSENCE_SECONDS = 65
 FREEZE_SECONDS = 30
@@ -213,9 +215,35 @@ def frozen_store(deployment: Deployment) -> None:
         deployment.report.finding("lost lease", f"see {deployment.nodes[0].log}")
 
 
+def spread_ingests(deployment: Deployment) -> None:
+    """A build must write to leaders on all stores from its start."""
+    deployment.start(nodes=3)
+    deployment.query("SET GLOBAL tidb_enable_auto_analyze = OFF")
+    deployment.query(f"SET GLOBAL tidb_cloud_storage_uri = '{deployment.home.as_uri()}/sort'")
+    deployment.query("CREATE TABLE test.wide (id INT PRIMARY KEY, note VARCHAR(700))")
+    deployment.query(f"SPLIT TABLE test.wide BETWEEN (0) AND ({WIDE_ROWS}) REGIONS 64")
+    for start in range(0, WIDE_ROWS, BATCH_ROWS):
+        values = ", ".join(f"({row}, REPEAT(MD5({row}), 20))" for row in range(start, start + BATCH_ROWS))
+        deployment.query(f"INSERT IGNORE INTO test.wide VALUES {values}")
+    samples = []
+    with ThreadPoolExecutor(1) as client:
+        build = client.submit(deployment.query, f"ALTER TABLE test.wide {ADD_INDEX}")
+        while not build.done():
+            samples.append(deployment.cluster.ingests())
+            time.sleep(0.3)
+        build.result()
+    total = deployment.cluster.ingests()
+    first = next((counts for counts in samples if all(counts)), total)
+    details = f"ingests by store: {first} when all stores had one, and {total} at the end"
+    deployment.report.event(details, show=True)
+    if sum(first) > sum(total) / 2:
+        deployment.report.finding("hot store", details)
+
+
 REGRESSIONS: dict[str, Callable[[Deployment], None]] = {
     "repeated-ingest": repeated_ingest,
     "expired-ingest-locks": expired_ingest_locks,
     "read-during-rewrite": read_during_rewrite,
     "frozen-store": frozen_store,
+    "spread-ingests": spread_ingests,
 }
