@@ -171,19 +171,28 @@ impl PlannedStatement {
         matches!(plan.source, InsertSource::Values(..)) && plan.subqueries.is_empty() && !handles_duplicates
     }
 
-    /// Returns whether the statement inserts a single row, and has no value for an AUTO_INCREMENT column.
-    pub fn inserts_one_row_without_explicit_id(&self) -> bool {
+    /// Returns whether the statement inserts a single row, and a duplicate key lets it run again with no visible
+    /// difference.
+    pub fn inserts_one_repeatable_row(&self) -> bool {
         let PlannedStatementKind::Insert(plan) = &self.kind else {
             return false;
         };
-        let is_counter = |at: &usize| {
-            plan.table.info.columns[*at]
-                .field_type
-                .flags
-                .has(FieldFlags::AUTO_INCREMENT)
+        let InsertSource::Values(rows, None) = &plan.source else {
+            return false;
         };
-        matches!(&plan.source, InsertSource::Values(rows, None) if rows.len() == 1)
-            && !plan.columns.iter().any(is_counter)
+        let table = &plan.table.info;
+        let is_counter = |at: usize| table.columns[at].field_type.flags.has(FieldFlags::AUTO_INCREMENT);
+        // A row that has used up a generated value must not be a duplicate, so every unique key needs that value.
+        let wastes_no_id = (0..table.columns.len())
+            .find(|at| is_counter(*at))
+            .is_none_or(|counter| {
+                let mut unique = table.indexes.iter().filter(|index| index.unique);
+                !plan.columns.contains(&counter)
+                    && table.handle_column().is_none_or(|key| key.offset == counter)
+                    && unique.all(|index| index.columns.iter().any(|part| part.offset == counter))
+            });
+        let mut values = rows.iter().flatten().chain(&plan.defaults).flatten();
+        rows.len() == 1 && wastes_no_id && values.all(|value| !value.is_volatile() && !value.has_effect())
     }
 
     /// Returns whether the statement has IGNORE, which turns invalid-value and duplicate-key errors into

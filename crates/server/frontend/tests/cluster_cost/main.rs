@@ -5,7 +5,8 @@ mod cluster;
 #[path = "../slt/connection.rs"]
 mod connection;
 mod contention;
+mod deferred_checks;
 mod maintenance;
-mod round_trips;
 mod regions;
+mod round_trips;
 mod schema_changes;
