@@ -15,7 +15,7 @@ use ilmenite_store::RegionSplit;
 use ilmenite_translate::{check_partitions_named, pre_split_bits};
 use ilmenite_types::Datum;
 
-use split_keys::{SplitTarget, evenly_between};
+use split_keys::SplitTarget;
 
 /// The maximum number of regions into which a statement splits one partition, as in TiDB.
 const MAX_REGIONS: usize = 1000;
@@ -73,7 +73,7 @@ pub(crate) async fn split_table(
                 encode_point(ctx, &target, upper).await?,
             );
             let too_close = || refused("the first bound must precede the second, with room for the regions");
-            suffixes = evenly_between(&lower, &upper, count).ok_or_else(too_close)?;
+            suffixes = target.boundaries(&lower, &upper, count).ok_or_else(too_close)?;
         }
     }
     let ids = physical_ids(&table, index, &split.partitions)?;

@@ -88,11 +88,25 @@ impl<'t> SplitTarget<'t> {
         };
         Ok(encode()?)
     }
+
+    /// Works like `evenly_between`, for bounds in the order of their values.
+    pub(super) fn boundaries(&self, lower: &[u8], upper: &[u8], regions: usize) -> Option<Vec<Vec<u8>>> {
+        // An unsigned integer primary key is stored as a signed one, which inverts its first bit.
+        let key = self.table.handle_column().filter(|_| self.is_of_rows());
+        let inversion = u8::from(key.is_some_and(|key| key.field_type.is_unsigned())) << 7;
+        let inverted = |key: &[u8]| {
+            let mut key = key.to_vec();
+            key.iter_mut().take(1).for_each(|byte| *byte ^= inversion);
+            key
+        };
+        let boundaries = evenly_between(&inverted(lower), &inverted(upper), regions)?;
+        Some(boundaries.iter().map(|key| inverted(key)).collect())
+    }
 }
 
 /// Returns the boundaries that divide `lower..upper` into `regions` equal parts, or `None` if there is no room for
 /// them. It interpolates in the eight bytes that follow the common prefix.
-pub(super) fn evenly_between(lower: &[u8], upper: &[u8], regions: usize) -> Option<Vec<Vec<u8>>> {
+fn evenly_between(lower: &[u8], upper: &[u8], regions: usize) -> Option<Vec<Vec<u8>>> {
     let common = lower.iter().zip(upper).take_while(|(a, b)| a == b).count();
     // The boundaries between two integers must be whole integers too.
     let common = common.min(lower.len().max(upper.len()).saturating_sub(8));

@@ -128,3 +128,28 @@ async fn leases_anchors_and_tables_get_separate_regions_again_after_a_merge() {
         keys.len()
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn bounds_of_an_unsigned_key_are_in_numeric_order() {
+    let cluster = Cluster::start().await;
+    let conn = &mut cluster.connect().await;
+    rows(conn, "CREATE TABLE u (id BIGINT UNSIGNED PRIMARY KEY)").await;
+    let split = |lower: u64, upper: u64| format!("SPLIT TABLE u BETWEEN ({lower}) AND ({upper}) REGIONS 4");
+    assert_eq!(rows(conn, &split(0, u64::MAX)).await[0][0], "4");
+    let reversed = conn.run(&split(1 << 63, 1 << 62)).await.err();
+    assert_eq!(reversed.map(|error| error.code), Some(1105));
+}
+
+#[tokio::test(start_paused = true)]
+async fn pre_split_regions_is_not_shown_without_shards() {
+    let cluster = Cluster::start().await;
+    let conn = &mut cluster.connect().await;
+    rows(
+        conn,
+        "CREATE TABLE t (a INT) SHARD_ROW_ID_BITS = 4 PRE_SPLIT_REGIONS = 2",
+    )
+    .await;
+    rows(conn, "ALTER TABLE t SHARD_ROW_ID_BITS = 0").await;
+    let definition = &rows(conn, "SHOW CREATE TABLE t").await[0][1];
+    assert!(!definition.contains("PRE_SPLIT"), "{definition}");
+}

@@ -263,7 +263,9 @@ fn table_text(
     if table.row_id_layout().is_some() {
         let _ = write!(text, " /*T! SHARD_ROW_ID_BITS={} */", table.shard_row_id_bits);
     }
-    if let Some((name, bits)) = table.options.iter().find(|(name, _)| name == PRE_SPLIT_REGIONS) {
+    if let Some((name, bits)) = table.options.iter().find(|(name, _)| name == PRE_SPLIT_REGIONS)
+        && (table.row_id_layout().is_some() || table.auto_random.is_set())
+    {
         let _ = write!(text, " /*T! {name}={bits} */");
     }
     for (name, value) in shown_options(table) {
