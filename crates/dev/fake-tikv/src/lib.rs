@@ -98,6 +98,8 @@ pub struct FakeClusterState {
     /// The latency of `connect_in_process`, and a store that it cannot reach.
     pub latency: Latency,
     pub unreachable: Option<u64>,
+    /// Whether a destroyed range keeps its keys, as on a replica that applies its log afterwards and then leads.
+    pub has_lagging_replica: bool,
     /// If set, PD gives scattered regions to the stores in turn. Each entry is a region with its remaining polls.
     pub scatters: Option<Vec<(u64, usize)>>,
     /// The leader of each `MultiIngest` that has reached one.

@@ -445,8 +445,20 @@ impl Tikv for Store {
         no()
     }
 
-    async fn kv_delete_range(&self, _: Request<pb::DeleteRangeRequest>) -> Answer<pb::DeleteRangeResponse> {
-        no()
+    async fn kv_delete_range(&self, r: Request<pb::DeleteRangeRequest>) -> Answer<pb::DeleteRangeResponse> {
+        let r = r.into_inner();
+        self.on(
+            "KvDeleteRange",
+            r.context,
+            refused!(DeleteRangeResponse),
+            |w, region, _| {
+                let ends_inside = region.end.is_empty() || r.end_key <= region.end;
+                assert!(region.contains(&r.start_key) && ends_inside, "TiKV refuses this");
+                w.mvcc.keys.retain(|k, _| k < &r.start_key || k >= &r.end_key);
+                pb::DeleteRangeResponse::default()
+            },
+        )
+        .await
     }
 
     async fn unsafe_destroy_range(
@@ -463,7 +475,9 @@ impl Tikv for Store {
             !r.start_key.is_empty() && !r.end_key.is_empty(),
             "TiKV panics here"
         );
-        world.mvcc.keys.retain(|k, _| k < &r.start_key || k >= &r.end_key);
+        if !world.has_lagging_replica {
+            world.mvcc.keys.retain(|k, _| k < &r.start_key || k >= &r.end_key);
+        }
         Ok(Response::new(Default::default()))
     }
 

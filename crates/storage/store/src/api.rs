@@ -623,6 +623,12 @@ pub trait Store: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Works like `delete_ranges`, for ranges that may be written again. After `delete_ranges`, a TiKV replica
+    /// that lags can still apply older writes to them. This is slower, because it goes through each region's log.
+    async fn clear_ranges(&self, ranges: Vec<KeyRange>) -> Result<()> {
+        self.delete_ranges(ranges).await
+    }
+
     async fn set_gc_hold(&self, hold: GcHold) -> Result<()>;
     async fn release_gc_hold(&self, id: &str) -> Result<()>;
     async fn gc_holds(&self) -> Result<Vec<GcHold>>;

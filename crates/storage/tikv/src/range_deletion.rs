@@ -1,11 +1,11 @@
-//! Deletes key ranges permanently, directly on every store, bypassing regions and Raft.
+//! Deletes key ranges permanently: directly on every store, and also through Raft if they may be written again.
 
 use std::collections::HashSet;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use ilmenite_proto::kvrpcpb::{LockInfo, UnsafeDestroyRangeRequest};
+use ilmenite_proto::kvrpcpb::{DeleteRangeRequest, LockInfo, UnsafeDestroyRangeRequest};
 use ilmenite_proto::metapb::Store;
 use ilmenite_store::{Error, KeyRange, Result};
 use parking_lot::Mutex;
@@ -19,6 +19,7 @@ use crate::store_connections::is_row_store;
 use crate::store_message::readable;
 use crate::{ingest_lock, key};
 
+const WHAT: &str = "delete range";
 /// The timeout for destroying a range on one store. It is long because deleting a large range is slow.
 const DESTROY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time for which a failing store is retried. It is short, because the caller repeats a failed deletion later.
@@ -62,6 +63,27 @@ impl Cluster {
         Ok(())
     }
 
+    /// Deletes a range region by region. Every replica applies the deletion after the writes that precede it.
+    pub(crate) async fn delete_through_raft(&self, range: KeyRange) -> Result<()> {
+        let (mut start, end) = closed_bounds(&range);
+        let mut backoff = self.backoff(WHAT);
+        while start < end {
+            let region = self.regions.locate(&start, &mut backoff).await?;
+            let end_key = key::least_end(&end, &region.end);
+            let request = DeleteRangeRequest {
+                start_key: start.clone(),
+                end_key: end_key.clone(),
+                ..DeleteRangeRequest::default()
+            };
+            match self.send(&region, request, DESTROY_TIMEOUT).await {
+                Ok(answer) if answer.error.is_empty() => (start, backoff) = (end_key, self.backoff(WHAT)),
+                Ok(answer) => return Err(Error::Unavailable(readable(&answer.error))),
+                Err(failure) => self.react(&region, &failure, &mut backoff).await?,
+            }
+        }
+        Ok(())
+    }
+
     /// Resolves the locks outside the ranges whose transaction has its primary key inside them, because deleting that
     /// key would lose the transaction's outcome. This scans every region, so it also covers the other waiting callers.
     async fn sweep_for(&self, own: &[KeyRange]) -> Result<()> {
@@ -89,7 +111,7 @@ impl Cluster {
 
     async fn destroy_all_on(&self, store: &Store, ranges: &[KeyRange]) -> Result<()> {
         for range in ranges {
-            let mut backoff = Backoff::new("delete range", STORE_RETRY_TIME);
+            let mut backoff = Backoff::new(WHAT, STORE_RETRY_TIME);
             while let Err(problem) = self.destroy_on(store.id, range).await {
                 self.links.forget(store.id);
                 let last = Error::Unavailable(format!("store {} at {}: {problem}", store.id, store.address));
@@ -102,15 +124,9 @@ impl Cluster {
 
     async fn destroy_on(&self, store_id: u64, range: &KeyRange) -> std::result::Result<(), String> {
         let link = self.links.get(store_id).await.map_err(|e| e.to_string())?;
-        let end_key = if range.end.is_empty() {
-            Bytes::from_static(&key::BEYOND_ALL)
-        } else {
-            range.end.clone()
-        };
+        let (start_key, end_key) = closed_bounds(range);
         let mut request = Request::new(UnsafeDestroyRangeRequest {
-            // TiKV panics on an empty bound. Keys are never empty, so starting at `[0]` covers the same
-            // range.
-            start_key: range.start.clone().max(Bytes::from_static(&[0])),
+            start_key,
             end_key,
             ..UnsafeDestroyRangeRequest::default()
         });
@@ -131,4 +147,13 @@ impl Cluster {
             (Some(e), _) => Err(readable(&e.message)),
         }
     }
+}
+
+/// Returns non-empty bounds that cover the same keys, because TiKV panics on an empty bound. Keys are never empty.
+fn closed_bounds(range: &KeyRange) -> (Bytes, Bytes) {
+    let end = match range.end.is_empty() {
+        true => Bytes::from_static(&key::BEYOND_ALL),
+        false => range.end.clone(),
+    };
+    (range.start.clone().max(Bytes::from_static(&[0])), end)
 }

@@ -117,6 +117,7 @@ region_requests! {
     BatchGetRequest BatchGetResponse kv_batch_get "KvBatchGet" [BatchGet |request: &Self| request.keys.len()]
     ScanRequest ScanResponse kv_scan "KvScan"
     ScanLockRequest ScanLockResponse kv_scan_lock "KvScanLock"
+    DeleteRangeRequest DeleteRangeResponse kv_delete_range "KvDeleteRange"
     SplitRegionRequest SplitRegionResponse split_region "SplitRegion"
     MvccGetByKeyRequest MvccGetByKeyResponse mvcc_get_by_key "MvccGetByKey"
 }

@@ -298,6 +298,14 @@ impl Store for TikvStore {
         self.cluster().delete_ranges(ranges).await
     }
 
+    async fn clear_ranges(&self, ranges: Vec<KeyRange>) -> Result<()> {
+        self.delete_ranges(ranges.clone()).await?;
+        for range in ranges {
+            self.cluster().delete_through_raft(range).await?;
+        }
+        Ok(())
+    }
+
     async fn set_gc_hold(&self, hold: GcHold) -> Result<()> {
         self.cluster().check_open()?;
         self.gc.set_hold(hold).await

@@ -49,7 +49,10 @@ fn fixed_seeds_pass() {
 /// Guards against an insert that waits for a lock skipping its unique keys, because its hidden row id is in use.
 #[test]
 fn seed_with_a_reused_row_id_passes() {
-    assert_reaches(&[384, 427, 503, 507, 547], &["waiting insert finds its row id in use"]);
+    assert_reaches(
+        &[384, 427, 503, 507, 547],
+        &["waiting insert finds its row id in use"],
+    );
 }
 
 /// The seeds that `fixed_seeds_pass` runs in the fast tier have no FULLTEXT indexes.

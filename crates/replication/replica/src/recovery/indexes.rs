@@ -31,7 +31,8 @@ pub(super) async fn adapt(catalog: &Catalog, old: &TableInfo, new: &TableInfo) -
         }
     }
     if !ranges.is_empty() {
-        catalog.store().delete_ranges(ranges).await?;
+        // A global index is rebuilt in the same range.
+        catalog.store().clear_ranges(ranges).await?;
     }
     let added = only_in(new, old);
     for index in &added {

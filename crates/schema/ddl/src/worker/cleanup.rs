@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use ilmenite_alter::{DdlError, JobId, Result};
 use ilmenite_base::Subscription;
 use ilmenite_catalog::{OwnerService, OwnerTerm, PeriodicService, ServiceResult, pending_deletion};
+use ilmenite_codec::key::{decode_table_id, record_range};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions};
 use ilmenite_table::{all_notes, note_owner, note_range};
 use ilmenite_task::Task;
@@ -217,8 +218,12 @@ impl Worker {
             let Some(first) = due.first() else {
                 continue;
             };
-            let key_ranges = due.iter().map(|stored| stored.value.range.clone()).collect();
-            self.store.delete_ranges(key_ranges).await?;
+            let key_ranges: Vec<_> = due.iter().map(|stored| stored.value.range.clone()).collect();
+            let (reusable, others): (Vec<_>, _) = key_ranges.into_iter().partition(is_reusable);
+            self.store.delete_ranges(others).await?;
+            if !reusable.is_empty() {
+                self.store.clear_ranges(reusable).await?;
+            }
             self.rows.remove_deleted_ranges(&due).await?;
             tracing::info!(
                 job = id,
@@ -355,4 +360,10 @@ impl Worker {
             };
         }
     }
+}
+
+/// Returns whether the range holds only the rows under a table's own id, which `REMOVE PARTITIONING` writes again.
+fn is_reusable(range: &KeyRange) -> bool {
+    let rows = decode_table_id(&range.start).map(record_range);
+    rows.is_some_and(|(start, end)| range.start == start && range.end == end)
 }

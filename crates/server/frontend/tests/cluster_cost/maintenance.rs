@@ -1,4 +1,4 @@
-//! Tests range deletion and garbage collection while a store is unreachable.
+//! Tests range deletion and garbage collection while a store is unreachable or lags.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use ilmenite_store::{KeyRange, Store};
 use ilmenite_tikv::TikvOptions;
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::new_world;
+use crate::cluster::{Cluster, new_world, rows};
 
 const REGIONS: usize = 100;
 
@@ -66,4 +66,22 @@ async fn garbage_collection_retries_only_the_failed_region() {
     sleep(Duration::from_secs(20)).await;
     assert!(world.lock().safe_point > 0);
     assert!(take_calls(&world, "KvScanLock") < 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn lagging_replica_does_not_restore_rows_in_a_reused_range() {
+    let cluster = Cluster::start().await;
+    cluster.world.lock().has_lagging_replica = true;
+    let conn = &mut cluster.connect().await;
+    for sql in [
+        "CREATE TABLE t (id INT PRIMARY KEY)",
+        "INSERT INTO t VALUES (1), (50), (99)",
+        "SPLIT TABLE t BY (30), (60)",
+        "ALTER TABLE t PARTITION BY HASH (id) PARTITIONS 2",
+        "DELETE FROM t WHERE id <> 50",
+        "ALTER TABLE t REMOVE PARTITIONING",
+    ] {
+        rows(conn, sql).await;
+    }
+    assert_eq!(rows(conn, "SELECT id FROM t").await, [["50"]]);
 }
