@@ -38,6 +38,12 @@ pub enum PlannedStatementKind {
     Delete(Box<DeletePlan>),
 }
 
+/// Returns the position of the target table's AUTO_INCREMENT column.
+fn counter_column(plan: &InsertPlan) -> Option<usize> {
+    let mut columns = plan.table.info.columns.iter();
+    columns.position(|column| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT))
+}
+
 impl PlannedStatement {
     pub fn subqueries(&self) -> &[SubqueryPlan] {
         match &self.kind {
@@ -162,37 +168,42 @@ impl PlannedStatement {
         !matches!(self.kind, PlannedStatementKind::Query { .. })
     }
 
-    /// Returns whether the statement is an INSERT … VALUES that reads no rows and fails on a duplicate.
-    pub fn is_plain_insert(&self) -> bool {
+    /// Returns whether the statement is an INSERT … VALUES that reads no rows, fails on a duplicate, and can be run a
+    /// second time to confirm that duplicate. A second run of several rows leaves a larger AUTO_INCREMENT gap.
+    pub fn is_repeatable_insert(&self) -> bool {
         let PlannedStatementKind::Insert(plan) = &self.kind else {
             return false;
         };
-        let handles_duplicates = plan.ignore || plan.replace || plan.on_duplicate.is_some();
-        matches!(plan.source, InsertSource::Values(..)) && plan.subqueries.is_empty() && !handles_duplicates
-    }
-
-    /// Returns whether the statement inserts a single row, and a duplicate key lets it run again with no visible
-    /// difference.
-    pub fn inserts_one_repeatable_row(&self) -> bool {
-        let PlannedStatementKind::Insert(plan) = &self.kind else {
-            return false;
-        };
-        let InsertSource::Values(rows, None) = &plan.source else {
+        let InsertSource::Values(rows, _) = &plan.source else {
             return false;
         };
         let table = &plan.table.info;
-        let is_counter = |at: usize| table.columns[at].field_type.flags.has(FieldFlags::AUTO_INCREMENT);
-        // A row that has used up a generated value must not be a duplicate, so every unique key needs that value.
-        let wastes_no_id = (0..table.columns.len())
-            .find(|at| is_counter(*at))
-            .is_none_or(|counter| {
-                let mut unique = table.indexes.iter().filter(|index| index.unique);
-                !plan.columns.contains(&counter)
-                    && table.handle_column().is_none_or(|key| key.offset == counter)
-                    && unique.all(|index| index.columns.iter().any(|part| part.offset == counter))
-            });
-        let mut values = rows.iter().flatten().chain(&plan.defaults).flatten();
-        rows.len() == 1 && wastes_no_id && values.all(|value| !value.is_volatile() && !value.has_effect())
+        // A row uses up a generated value for nothing if a unique key lacks that value.
+        let may_waste_id = rows.len() == 1
+            && counter_column(plan)
+                .filter(|counter| !plan.columns.contains(counter))
+                .is_some_and(|counter| {
+                    let mut unique = table.indexes.iter().filter(|index| index.unique);
+                    table.handle_column().is_some_and(|key| key.offset != counter)
+                        || unique.any(|index| index.columns.iter().all(|part| part.offset != counter))
+                });
+        let handles_duplicates = plan.ignore || plan.replace || plan.on_duplicate.is_some();
+        let has_effect = rows
+            .iter()
+            .flatten()
+            .chain(&plan.defaults)
+            .flatten()
+            .any(Expr::has_effect);
+        plan.subqueries.is_empty() && !handles_duplicates && !has_effect && !may_waste_id
+    }
+
+    /// Returns whether the statement inserts a single row, and has no value for an AUTO_INCREMENT column.
+    pub fn inserts_one_row_without_explicit_id(&self) -> bool {
+        let PlannedStatementKind::Insert(plan) = &self.kind else {
+            return false;
+        };
+        matches!(&plan.source, InsertSource::Values(rows, None) if rows.len() == 1)
+            && counter_column(plan).is_none_or(|counter| !plan.columns.contains(&counter))
     }
 
     /// Returns whether the statement has IGNORE, which turns invalid-value and duplicate-key errors into

@@ -69,8 +69,8 @@ impl StatementTxn {
     }
 
     /// Makes an autocommit statement's transaction pessimistic if the statement takes locks. On a remote store,
-    /// a plain INSERT stays optimistic for its first attempt, which saves the lock requests. An INSERT of one row
-    /// also leaves the check for duplicates to the commit, if a second attempt can then report the duplicate.
+    /// a repeatable INSERT stays optimistic for its first attempt, which saves the lock requests. An INSERT of one row
+    /// also leaves the check for duplicates to the commit, unless the row could move the AUTO_INCREMENT counter.
     pub(crate) async fn choose_mode(
         &mut self,
         session: &SessionTxn,
@@ -81,8 +81,8 @@ impl StatementTxn {
         }
         match &mut self.txn {
             None => Box::pin(self.begin_again(session)).await?,
-            Some(txn) if !session.store.has_range_locks() && planned.is_plain_insert() => {
-                if planned.inserts_one_repeatable_row() {
+            Some(txn) if !session.store.has_range_locks() && planned.is_repeatable_insert() => {
+                if planned.inserts_one_row_without_explicit_id() {
                     txn.defer_key_checks();
                 }
             }
