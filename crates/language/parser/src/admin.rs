@@ -29,6 +29,10 @@ pub(crate) fn admin(c: &mut Cursor) -> Parse<Statement> {
         Admin::ForceJobs(job_ids(c)?)
     } else if c.words(&["ALTER", "DDL", "JOBS"]) {
         alter_job(c)?
+    } else if c.words(&["APPLY", "FILE"]) {
+        file(c, true)?
+    } else if c.words(&["CHECK", "FILE"]) {
+        file(c, false)?
     } else if c.words(&["CHECK", "TABLE"]) {
         Admin::CheckTables(c.table_names()?)
     } else if c.words(&["CHECK", "INDEX"]) {
@@ -55,6 +59,19 @@ pub(crate) fn admin(c: &mut Cursor) -> Parse<Statement> {
         return c.stop();
     };
     Ok(Statement::Admin(found))
+}
+
+fn file(c: &mut Cursor, applies: bool) -> Parse<Admin> {
+    let name = c.expr()?;
+    c.expect_word("FROM")?;
+    let text = c.expr()?;
+    let after = (applies && c.words(&["AFTER", "JOB"])).then(|| c.signed());
+    Ok(Admin::File {
+        applies,
+        name,
+        text,
+        after: after.transpose()?,
+    })
 }
 
 pub(crate) fn split_table(c: &mut Cursor) -> Parse<Statement> {

@@ -71,6 +71,7 @@ pub enum Statement {
     ImportInto(Box<ImportInto>),
     /// CANCEL IMPORT JOB, with the job ID.
     CancelImport(i64),
+    Batch(Box<Batch>),
     Explain(Explain),
     /// RECOMMEND INDEX RUN FOR, with the text of the statement to analyze.
     RecommendIndex(String),
@@ -259,6 +260,7 @@ pub enum ExplainTarget {
     LoadData(Box<LoadData>),
     ImportInto(Box<ImportInto>),
     Connection(u64),
+    Batch(Box<Batch>),
     /// `ADMIN UNDO DDL JOBS id, …`.
     Undo(Vec<i64>),
     /// `FOR SCRIPT text, … [WITH VALIDATION]`.
@@ -266,6 +268,16 @@ pub enum ExplainTarget {
         texts: Vec<sql::Expr>,
         validates: bool,
     },
+}
+
+/// `BATCH [ON column] LIMIT n [DRY RUN] statement`.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Batch {
+    pub column: Option<String>,
+    /// The maximum number of rows in one transaction.
+    pub rows: u32,
+    /// An UPDATE or a DELETE.
+    pub statement: sql::Statement,
 }
 
 /// A statement that manages SQL plan bindings.

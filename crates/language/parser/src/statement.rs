@@ -56,6 +56,7 @@ fn one(c: &mut Cursor) -> Parse<Statement> {
         "SHOW" => show::show(c),
         "ADMIN" => admin::admin(c),
         "SPLIT" => admin::split_table(c),
+        "BATCH" => batch(c),
         "SET" => set::set(c),
         "LOAD" => load_data::load_data(c),
         "IMPORT" => import::import_into(c),
@@ -120,6 +121,50 @@ fn begins_load(c: &Cursor) -> bool {
     c.peek_word("LOAD") || (c.peek_word("IMPORT") && c.peek_word_at(1, "INTO"))
 }
 
+/// Returns whether BATCH follows EXPLAIN. The word is not reserved, so alone it names a table.
+fn begins_batch(c: &Cursor) -> bool {
+    c.peek_word("BATCH") && (c.peek_word_at(1, "ON") || c.peek_word_at(1, "LIMIT"))
+}
+
+fn batch(c: &mut Cursor) -> Parse<Statement> {
+    c.expect_word("BATCH")?;
+    let mut column = c.word("ON").then(|| c.identifier()).transpose()?;
+    while column.is_some() && c.symbol(Symbol::Dot) {
+        column = Some(c.identifier()?);
+    }
+    c.expect_word("LIMIT")?;
+    let offset = c.offset();
+    let rows = u32::try_from(c.unsigned()?).ok().filter(|rows| *rows > 0);
+    let rows = rows.ok_or(ParseFailure::At(offset))?;
+    let is_dry_run = c.words(&["DRY", "RUN", "QUERY"]) || c.words(&["DRY", "RUN"]);
+    c.require(grammar::starts_statement(c))?;
+    let statement = *grammar::statement(c)?;
+    if !matches!(
+        statement,
+        crate::sql::Statement::Update(_) | crate::sql::Statement::Delete(_)
+    ) {
+        let what = "BATCH with another statement than UPDATE or DELETE";
+        return Err(ParseFailure::Error(Error::not_supported_yet(what)));
+    }
+    let batch = Box::new(Batch {
+        column,
+        rows,
+        statement,
+    });
+    Ok(match is_dry_run {
+        false => Statement::Batch(batch),
+        true => Statement::Explain(Explain {
+            format: ExplainFormat::Row,
+            has_format: false,
+            is_tidb_format: false,
+            into: None,
+            database: None,
+            analyze: false,
+            target: ExplainTarget::Batch(batch),
+        }),
+    })
+}
+
 fn explain(c: &mut Cursor) -> Parse<Statement> {
     c.skip(1);
     let mut format = ExplainFormat::Row;
@@ -171,8 +216,9 @@ fn explain(c: &mut Cursor) -> Parse<Statement> {
         // EXPLAIN assigns no variables.
         c.facts.into.clear();
         ExplainTarget::Query(explained)
-    } else if begins_schema_change(c, has_format) || begins_load(c) {
+    } else if begins_schema_change(c, has_format) || begins_load(c) || begins_batch(c) {
         match one(c)? {
+            Statement::Batch(batch) => ExplainTarget::Batch(batch),
             Statement::Ddl(ddl) => ExplainTarget::Ddl(ddl),
             Statement::LoadData(load) => ExplainTarget::LoadData(load),
             Statement::ImportInto(import) => ExplainTarget::ImportInto(import),

@@ -65,6 +65,7 @@ impl Effects {
             Statement::Ddl(ddl) => self.commits |= !ddl.is_temporary(),
             Statement::Account(_)
             | Statement::Binding(_)
+            | Statement::Batch(_)
             | Statement::CancelImport(_)
             | Statement::LockTables(_)
             | Statement::ReloadTls

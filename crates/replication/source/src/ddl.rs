@@ -112,17 +112,7 @@ pub(crate) async fn log_actions(store: &StoreRef, change: &SchemaChange<'_>) -> 
         } => {
             partitions::alter_partitions(&mut log, change, table, operation)?;
         }
-        DdlStatement::ReplaceTable(_) => {
-            let table = Located::by_id(after, job.table_id)?;
-            let name = TableName::new(&table.database, &table.table.name.original);
-            log.run(
-                &table.database,
-                format!("DROP TABLE {}", Located::named(before, &name)?.quoted()),
-            );
-            create::table(&mut log, &table, after);
-            log.insert_all(&table, change.commit_ts);
-            programs::changed_triggers(&mut log, &[], &table);
-        }
+        DdlStatement::ReplaceTable(_) => replace_table(&mut log, change, job.table_id)?,
         DdlStatement::Program(program) if program.table().is_none() => {
             programs::changed_programs(&mut log, change, job.origin.is_client());
         }
@@ -132,7 +122,8 @@ pub(crate) async fn log_actions(store: &StoreRef, change: &SchemaChange<'_>) -> 
             }
         }
         DdlStatement::ImportInto(_) => import(&mut log, change, &job)?,
-        DdlStatement::CreateSequence { .. }
+        DdlStatement::Script(_)
+        | DdlStatement::CreateSequence { .. }
         | DdlStatement::AlterSequence { .. }
         | DdlStatement::DropSequences { .. }
         | DdlStatement::LockTables { .. }
@@ -314,6 +305,20 @@ fn rename(log: &mut Script, renames: &[(TableName, TableName)], before: &SchemaV
             format!("RENAME TABLE {}", pairs.join(", ")),
         );
     }
+}
+
+/// Logs a table whose copy has replaced it as a new table with all its rows.
+fn replace_table(log: &mut Script, change: &SchemaChange<'_>, id: TableId) -> Result<()> {
+    let table = Located::by_id(change.after, id)?;
+    let name = TableName::new(&table.database, &table.table.name.original);
+    log.run(
+        &table.database,
+        format!("DROP TABLE {}", Located::named(change.before, &name)?.quoted()),
+    );
+    create::table(log, &table, change.after);
+    log.insert_all(&table, change.commit_ts);
+    programs::changed_triggers(log, &[], &table);
+    Ok(())
 }
 
 /// Logs the difference that an import made to its table, and the tables that it created.

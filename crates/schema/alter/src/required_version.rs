@@ -1,7 +1,7 @@
 //! Determines the cluster version that a schema change needs.
 
 use ilmenite_catalog::{Catalog, Result, TableInfo};
-use ilmenite_store::cluster_version::{ClusterVersion, SHARDED_IDS};
+use ilmenite_store::cluster_version::{ClusterVersion, SCRIPT_JOBS, SHARDED_IDS};
 
 use crate::{AlterAction, DdlStatement};
 
@@ -47,6 +47,9 @@ impl DdlStatement {
         let tables = match self {
             DdlStatement::AlterTable { actions, .. } => {
                 return require(catalog, actions.iter().filter_map(of_action).collect()).await;
+            }
+            DdlStatement::Script(_) => {
+                return require(catalog, vec![(SCRIPT_JOBS, "BATCH or a migration file")]).await;
             }
             DdlStatement::CreateTable(create) => vec![&create.table],
             DdlStatement::AdoptTables(adopt) => adopt.tables.iter().map(|adopt| &adopt.table).collect(),

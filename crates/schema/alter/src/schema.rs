@@ -39,8 +39,8 @@ pub use column_diff::lossy_columns;
 pub use create_table::{build_table, copy_table};
 pub use exchange::{begin_row_ids, check_exchange, end_exchange, have_same_layout};
 pub use foreign_key::{
-    check_foreign_key_values, child_key_path, link_foreign_key, referential_action_warnings,
-    rename_constraints,
+    AllowedDifferences, check_equal_sizes, check_foreign_key_values, child_key_path, link_foreign_key,
+    referential_action_warnings, rename_constraints,
 };
 use index::forbid_nulls;
 pub use index::recompute_key_flags;

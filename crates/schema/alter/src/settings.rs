@@ -3,6 +3,7 @@
 use ilmenite_catalog::SessionId;
 use serde::{Deserialize, Serialize};
 
+use crate::statement::script::{ScriptRun, StepRole};
 use crate::statement::undo::UndoTarget;
 
 /// The level of verification before an index becomes public.
@@ -124,6 +125,9 @@ pub struct JobSettings {
     /// The job that this job undoes, if any.
     #[serde(skip)]
     pub undoes: Option<UndoTarget>,
+    /// The script job that submits this job, and records it in its journal.
+    #[serde(skip)]
+    pub parent: Option<(ScriptRun, StepRole)>,
     pub origin: JobOrigin,
 }
 
@@ -154,6 +158,7 @@ impl Default for JobSettings {
             undo_seconds: 0,
             session_settings: None,
             undoes: None,
+            parent: None,
             origin: JobOrigin::Client,
         }
     }

@@ -4,10 +4,11 @@
 
 pub(crate) mod program;
 pub(crate) mod properties;
+pub(crate) mod script;
 pub(crate) mod undo;
 
 use ilmenite_catalog::{
-    AutoRandom, CheckInfo, ColumnId, ColumnInfo, DatabaseProgram, IndexId, LockMode, Name,
+    AutoRandom, CheckInfo, ColumnId, ColumnInfo, DatabaseProgram, ForeignKey, IndexId, LockMode, Name,
     PartitionDefinition, PartitionInfo, ReadOnly, ReferentialAction, SessionId, TableInfo,
 };
 use serde::{Deserialize, Serialize};
@@ -104,6 +105,7 @@ pub enum DdlStatement {
         table: TableName,
     },
     ImportInto(Box<ImportInto>),
+    Script(Box<script::Script>),
     /// Recovers the table most recently dropped or truncated under the name `table`, or by `job`. `to` gives
     /// the recovered table a new name.
     RecoverTable {
@@ -344,6 +346,22 @@ pub struct ForeignKeySpec {
     pub on_update: ReferentialAction,
 }
 
+impl From<&ForeignKey> for ForeignKeySpec {
+    fn from(key: &ForeignKey) -> Self {
+        ForeignKeySpec {
+            name: Some(key.name.clone()),
+            index_name: None,
+            keys_before: 0,
+            columns: key.columns.clone(),
+            ref_schema: key.ref_schema.clone(),
+            ref_table: key.ref_table.clone(),
+            ref_columns: key.ref_columns.clone(),
+            on_delete: key.on_delete,
+            on_update: key.on_update,
+        }
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ColumnPosition {
@@ -559,7 +577,8 @@ impl JobWarning {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobOutcome {
     pub job_id: JobId,
-    pub is_undo: bool,
+    /// Whether the diagnostics are warnings whatever their codes, as those of an undo or a script are.
+    pub has_warnings: bool,
     /// The diagnostics to return to the client.
     pub warnings: Vec<JobWarning>,
     /// The schema version at which the change is visible.

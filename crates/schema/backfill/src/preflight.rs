@@ -31,12 +31,13 @@ mod transform;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use ilmenite_alter::JobRequest;
 use ilmenite_alter::schema::SubJob;
+use ilmenite_alter::{JobRequest, JobSettings};
 use ilmenite_catalog::{SchemaView, TableId, TableInfo, pending_deletion};
 use ilmenite_codec::record_range;
 use ilmenite_error::{Error, Result};
 use ilmenite_store::Timestamp;
+use ilmenite_table::SimpleDml;
 
 use history::RowHistory;
 use meta::PreflightMeta;
@@ -93,13 +94,35 @@ impl RowValidation {
         change: &'a PlannedChange<'a>,
     ) -> BoxFuture<'a, Result<ValidationOutcome>> {
         Box::pin(async move {
+            let plan = planning::plan(&mut self.history, change)?;
+            self.run(plan, &change.request.settings).await
+        })
+    }
+
+    /// Works like `check`, for an UPDATE or DELETE of `table`, which is in `view`.
+    pub fn check_dml<'a>(
+        &'a mut self,
+        view: &SchemaView,
+        table: &TableInfo,
+        dml: SimpleDml,
+        settings: &'a JobSettings,
+    ) -> BoxFuture<'a, Result<ValidationOutcome>> {
+        let plan = planning::plan_dml(&mut self.history, view, table, dml);
+        self.run(plan, settings)
+    }
+
+    fn run<'a>(
+        &'a mut self,
+        plan: ValidationPlan,
+        settings: &'a JobSettings,
+    ) -> BoxFuture<'a, Result<ValidationOutcome>> {
+        Box::pin(async move {
             let ValidationPlan {
                 pipelines,
                 key_rules,
                 steps,
                 tables,
-            } = planning::plan(&mut self.history, change)?;
-            let settings = &change.request.settings;
+            } = plan;
             let meta = PreflightMeta {
                 snapshot: self.snapshot,
                 batch_rows: settings.batch_size,

@@ -350,6 +350,30 @@ impl Ddl {
 
     /// Implements ADMIN PAUSE DDL JOBS.
     pub async fn pause(&self, ids: &[JobId]) -> Vec<(JobId, Result<()>)> {
+        let results = self.pause_each(ids).await;
+        // A step that is too far advanced to pause ends soon, and its file submits no further one.
+        self.pause_each(&self.running_steps(&results).await).await;
+        results
+    }
+
+    /// Returns the unfinished jobs of the files for which a command has succeeded.
+    async fn running_steps(&self, results: &[(JobId, Result<()>)]) -> Vec<JobId> {
+        let jobs = self.worker.rows.jobs().await;
+        let jobs = jobs.inspect_err(|error| tracing::warn!(%error, "cannot list the steps of a job"));
+        let is_step = |job: &Job| {
+            results
+                .iter()
+                .any(|(id, result)| result.is_ok() && job.parent == Some(*id))
+        };
+        Vec::from_iter(
+            jobs.iter()
+                .flatten()
+                .filter(|job| is_step(&job.value))
+                .map(|job| job.value.id),
+        )
+    }
+
+    async fn pause_each(&self, ids: &[JobId]) -> Vec<(JobId, Result<()>)> {
         let is_applied = |state| matches!(state, JobState::Pausing | JobState::Paused);
         const PAUSED_BY_COMMAND: &str = "paused by ADMIN PAUSE DDL JOBS";
         let finished_error = |id| DdlError::CannotPause {
@@ -382,6 +406,12 @@ impl Ddl {
 
     /// Implements ADMIN RESUME DDL JOBS.
     pub async fn resume(&self, ids: &[JobId]) -> Vec<(JobId, Result<()>)> {
+        let results = self.resume_each(ids).await;
+        self.resume_each(&self.running_steps(&results).await).await;
+        results
+    }
+
+    async fn resume_each(&self, ids: &[JobId]) -> Vec<(JobId, Result<()>)> {
         let now = match self.worker.store.timestamp().await.map_err(DdlError::from) {
             Ok(now) => now,
             Err(error) => return ids.iter().map(|&id| (id, Err(error.clone()))).collect(),
@@ -558,7 +588,7 @@ fn outcome(job: Job) -> Result<JobOutcome> {
         Some(error) if job.state != JobState::Synced => Err(error),
         _ => Ok(JobOutcome {
             job_id: job.id,
-            is_undo: job.undoes().is_some(),
+            has_warnings: job.undoes().is_some() || job.statement.script().is_some(),
             warnings: job.warnings,
             schema_version: job.last_schema_version,
         }),

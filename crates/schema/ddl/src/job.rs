@@ -336,6 +336,12 @@ pub struct Job {
     /// diagnosis.
     #[serde(default)]
     pub conflicts: Vec<Conflict>,
+    /// The script job that has submitted this job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<JobId>,
+    /// The first of the rows that a script job's rollback or undo has left alone.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub skipped_rows: Vec<crate::script::SkippedRow>,
 }
 
 fn default_max_block_ms() -> u64 {
@@ -366,7 +372,10 @@ impl Job {
         let involving = statement.involved_objects();
         let (schema_name, table_name) = statement.subject();
         // A replica needs the change for the rows that follow it, and an undo is expected to take effect.
-        let postpones = settings.postpones && !settings.origin.is_replicated() && settings.undoes.is_none();
+        // A file's next statement needs it too.
+        let is_needed =
+            settings.origin.is_replicated() || settings.undoes.is_some() || settings.parent.is_some();
+        let postpones = settings.postpones && !is_needed && statement.script().is_none();
         let announces = settings.announces && !statement.changes_only_locks();
         let force = settings.force.clone().filter(|_| !statement.changes_only_locks());
         Job {
@@ -448,6 +457,8 @@ impl Job {
             next_auto_id: None,
             retained_tables: Vec::new(),
             conflicts: Vec::new(),
+            parent: None,
+            skipped_rows: Vec::new(),
         }
     }
 
@@ -514,6 +525,9 @@ impl Job {
     }
 
     pub fn conflicts_with(&self, other: &Job) -> bool {
+        if let Some((own, other)) = self.statement.file().zip(other.statement.file()) {
+            return own.database == other.database;
+        }
         self.involving
             .iter()
             .any(|a| other.involving.iter().any(|b| a.conflicts_with(b)))

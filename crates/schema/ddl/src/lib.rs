@@ -31,6 +31,7 @@ mod progress;
 mod purge;
 mod receipt;
 mod samples;
+mod script;
 mod skipped;
 mod throttle;
 mod undo;
@@ -43,7 +44,7 @@ pub use estimate::sample::RowCountSource;
 pub use estimate::{BuildEstimate, EstimatedIndex, ImportEstimate};
 pub use events::DelayTracker;
 pub use followed::FollowedTables;
-pub use host::JobHost;
+pub use host::{JobHost, ScriptTask};
 pub use ilmenite_backfill::preflight::ValidationOutcome;
 pub use ilmenite_backfill::shuffle::ShuffleTransport;
 pub use ilmenite_backfill::{
@@ -60,6 +61,10 @@ pub use preview::{DdlPreview, Simulation};
 pub use progress::JobProgress;
 pub use receipt::{JobReceipt, JobTicket};
 pub use samples::{JobSample, JobSamples};
+pub use script::{
+    AppliedFile, FileState, JobStep, Journal, JournalEntry, JournalHead, JournalWrite, MAX_LISTED_ROWS,
+    Reversal, RowChanges, RowImages, ScriptState, SkippedRow,
+};
 pub use skipped::SkippedObject;
 pub use throttle::ThrottleLimits;
 pub use view::{BlockerRow, ConflictRow, JobRow, SubtaskRow};

@@ -12,11 +12,13 @@ pub(crate) mod import;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use ilmenite_alter::{JobRequest, JobWarning, Result};
+use ilmenite_alter::{AlterAction, DdlStatement, JobRequest, JobSettings, JobWarning, Result};
 use ilmenite_backfill::preflight::{PlannedChange, ReadAuthorizer, RowValidation, ValidationOutcome};
-use ilmenite_catalog::{LockMode, Meta, SchemaView, TableId};
+use ilmenite_catalog::{LockMode, Meta, SchemaView, TableId, TableInfo};
 use ilmenite_error::Error;
+use ilmenite_store::cluster_version::SCRIPT_JOBS;
 use ilmenite_store::{Transaction, TxnMode};
+use ilmenite_table::{DmlSimulator, SimpleDml};
 
 use crate::estimate::{BuildEstimate, MAX_ROWS_COUNTED_ON_REQUEST};
 use crate::job::{ChangeWorkKind, JobType};
@@ -122,8 +124,58 @@ impl Simulation {
         })
     }
 
+    /// Validates an UPDATE or DELETE, and makes later validations see its result. Returns `false` if rows are not
+    /// validated, or if the statement cannot be simulated.
+    pub async fn apply_dml(
+        &mut self,
+        table: &TableInfo,
+        dml: SimpleDml,
+        settings: &JobSettings,
+    ) -> Result<bool> {
+        let Some(validation) = &mut self.validation else {
+            return Ok(false);
+        };
+        if DmlSimulator::new(table, &dml).is_err() {
+            return Ok(false);
+        }
+        match self
+            .worker
+            .catalog
+            .require_version(SCRIPT_JOBS, "validating DML")
+            .await
+        {
+            Err(ilmenite_catalog::Error::UpgradePending { .. }) => return Ok(false),
+            result => result?,
+        }
+        let outcome = validation.check_dml(&self.schema, table, dml, settings).await;
+        first_problem(self.validated.insert(outcome))?;
+        validation.accept();
+        Ok(true)
+    }
+
     async fn try_apply(&mut self, request: &JobRequest) -> Result<DdlPreview> {
         request.statement.check_version(&self.worker.catalog).await?;
+        let unreadable = self.validate_virtual_columns(request).await?;
+        let (run, after) = self.run_and_validate(request).await?;
+        self.validated.iter().try_for_each(first_problem)?;
+        let mut preview = self.describe(request, &run).await?;
+        if let Some(validation) = &mut self.validation {
+            validation.accept();
+        }
+        if let Some(outcome) = unreadable {
+            preview.warnings.push(JobWarning {
+                code: outcome.problems[0].code,
+                message: "The statement succeeds, but the virtual column cannot be read in these rows".into(),
+            });
+            self.validated = Some(Ok(outcome));
+        }
+        self.schema = Arc::new(after);
+        Ok(preview)
+    }
+
+    /// Runs a change in the transaction, and returns the new schema. The outcome of a validation goes to `validated`.
+    async fn run_and_validate(&mut self, request: &JobRequest) -> Result<(DryRun, SchemaView)> {
+        self.validated = None;
         let run = dry_run(&mut self.txn, &self.schema, request).await?;
         let after = self.schema.advanced_by(Meta::new(&mut self.txn).read()).await?;
         if let Some(validation) = &mut self.validation {
@@ -134,17 +186,36 @@ impl Simulation {
                 before: &self.schema,
                 after: &after,
             };
-            let outcome = self.validated.insert(validation.check(&change).await);
-            if let Some(first) = outcome.as_ref().map_err(Error::clone)?.problems.first() {
-                return Err(Error::kept(first.code, first.message.clone()).into());
+            self.validated = Some(validation.check(&change).await);
+        }
+        Ok((run, after))
+    }
+
+    /// Returns the problems that a change of virtual columns would have if it specified WITH VALIDATION.
+    async fn validate_virtual_columns(&mut self, request: &JobRequest) -> Result<Option<ValidationOutcome>> {
+        if self.validation.is_none() {
+            return Ok(None);
+        }
+        let (mut strict, mut is_stricter) = (request.clone(), false);
+        if let DdlStatement::AlterTable { actions, .. } = &mut strict.statement {
+            for action in actions {
+                if let AlterAction::AddColumn { column, .. } | AlterAction::ModifyColumn { column, .. } =
+                    action
+                    && column.is_virtual()
+                {
+                    is_stricter |= !std::mem::replace(&mut column.generated.pending_rules.validates, true);
+                }
             }
         }
-        let preview = self.describe(request, &run).await?;
-        if let Some(validation) = &mut self.validation {
-            validation.accept();
+        if !is_stricter {
+            return Ok(None);
         }
-        self.schema = Arc::new(after);
-        Ok(preview)
+        let savepoint = self.txn.savepoint();
+        self.run_and_validate(&strict).await?;
+        self.txn.rollback_to(savepoint);
+        Ok(self
+            .take_validation()?
+            .filter(|outcome| !outcome.problems.is_empty()))
     }
 
     async fn describe(&self, request: &JobRequest, run: &DryRun) -> Result<DdlPreview> {
@@ -179,4 +250,12 @@ impl Simulation {
         }
         Ok(preview)
     }
+}
+
+/// Fails with the error that the validated statement would get.
+fn first_problem(outcome: &Result<ValidationOutcome, Error>) -> Result<(), Error> {
+    let first = outcome.as_ref().map_err(Error::clone)?.problems.first();
+    first.map_or(Ok(()), |first| {
+        Err(Error::kept(first.code, first.message.clone()))
+    })
 }

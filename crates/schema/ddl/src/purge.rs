@@ -24,7 +24,9 @@ fn cannot_purge<T>(id: JobId, reason: impl std::fmt::Display) -> Result<T> {
 /// Returns why a finished job has no open undo window, or `None` if it has one.
 fn closed_window_reason(job: &Job, now: Timestamp) -> Option<String> {
     Some(match &job.undo {
-        _ if job.state != JobState::Synced => "it failed or was cancelled, so it retains nothing".into(),
+        _ if job.state != JobState::Synced && !job.has_journal() => {
+            "it failed or was cancelled, so it retains nothing".into()
+        }
         Some(undo) if undo.is_purged => "it has already been purged".into(),
         Some(UndoRecord {
             undone_by: Some(by), ..
@@ -58,7 +60,8 @@ impl Ddl {
             self.release_statements(id).await?.is_empty(),
             self.worker.store.timestamp().await?,
         );
-        if let Some(reason) = closed_window_reason(&job, now).filter(|_| is_released && dropped.is_empty()) {
+        let is_released = is_released && dropped.is_empty() && !self.worker.is_incomplete(&job).await?;
+        if let Some(reason) = closed_window_reason(&job, now).filter(|_| is_released) {
             return cannot_purge(id, reason);
         }
         let undo = job.plan_undo(&self.worker.catalog.view(), &UndoTarget::new(id), now);
@@ -83,6 +86,9 @@ impl Ddl {
         (undo.is_purged, undo.until_ms) = (true, undo.until_ms.min(now.millis()));
         let options = worker.catalog.commit_options()?;
         if worker.rows.replace(&stored, &job, options).await? {
+            if job.statement.script().is_some() {
+                worker.purge_script(&job).await?;
+            }
             worker.purge_dropped(|dropped| dropped.job == id).await?;
             if self.tables_dropped_by(id).await?.is_empty() {
                 return Ok(());
@@ -133,5 +139,28 @@ impl Ddl {
             .map(|row| row.value)
             .filter(|dropped| dropped.job == id)
             .collect())
+    }
+}
+
+impl Ddl {
+    /// Returns whether a dropped table is retained for recovery and has a row.
+    pub async fn retains_rows(&self, table: ilmenite_catalog::TableId) -> Result<bool> {
+        let (store, dropped) = (&self.worker.store, self.worker.rows.dropped_table(table).await?);
+        let options = ilmenite_store::ScanOptions {
+            limit: 1,
+            key_only: true,
+            ..Default::default()
+        };
+        let ts = store.timestamp().await?;
+        for id in Vec::from_iter(dropped.iter().flat_map(|dropped| dropped.table.physical_ids())) {
+            let (start, end) = ilmenite_codec::key::record_range(id);
+            if !rows::pairs_at(store, ilmenite_store::KeyRange::new(start, end), ts, options)
+                .await?
+                .is_empty()
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 
 use ilmenite_alter::schema::{UndoPlan, plan_undo};
 use ilmenite_alter::{
-    AlterAction, DdlError, DdlStatement, InvolvedObject, JobId, JobRequest, JobSettings, Result, UndoTarget,
+    AlterAction, DdlError, DdlStatement, InvolvedObject, JobId, JobRequest, JobSettings, Result,
+    ScriptSubject, UndoTarget,
 };
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{ReadOnly, SchemaVersion, SchemaView, TableId};
@@ -77,6 +78,15 @@ impl Job {
             .or_else(|| self.statement.legacy_undo_target())
     }
 
+    pub fn undone_by(&self) -> Option<JobId> {
+        self.undo.as_ref()?.undone_by
+    }
+
+    /// Returns whether this is a finished script job that has left changes to undo.
+    pub(crate) fn has_journal(&self) -> bool {
+        self.undo.is_some() && self.statement.script().is_some()
+    }
+
     pub(crate) fn is_purged(&self) -> bool {
         self.undo.as_ref().is_some_and(|undo| undo.is_purged)
     }
@@ -108,7 +118,21 @@ impl Job {
                 None if now.millis() >= undo.until_ms => {
                     "the undo window (ilmenite_ddl_undo_hours) has expired".into()
                 }
-                None => return plan_undo(view, target, self.table_id, &undo.changes),
+                None => {
+                    let Some(script) = self.statement.script() else {
+                        return plan_undo(view, target, self.table_id, &undo.changes);
+                    };
+                    let mut undo = Box::new(script.clone());
+                    undo.is_undo = true;
+                    // The table may have been renamed.
+                    if let ScriptSubject::Backfill { table: name, .. } = &mut undo.subject
+                        && let Some((schema, table)) =
+                            view.schema_of(self.table_id).zip(view.table_by_id(self.table_id))
+                    {
+                        (name.schema, name.table) = (schema.name.clone(), table.name.clone());
+                    }
+                    return Ok(DdlStatement::Script(undo).into());
+                }
             },
             (None, JobState::Synced) if self.only_erases() => "erased data cannot be restored".into(),
             (None, JobState::Synced) if self.kind == JobType::DropSchema => {

@@ -2,6 +2,7 @@
 
 mod comments;
 pub(crate) mod retained_size;
+mod script;
 mod waits;
 
 use futures::future::BoxFuture;
@@ -303,18 +304,23 @@ impl Ddl {
             Vec::new()
         };
         let now = self.worker.store.timestamp().await?;
-        let progress = self.progress_of(job, &tasks, now).await?;
+        let (of_script, position) = self.script_progress(job, now).await?.unzip();
+        let progress = self.progress_of(job, &tasks, now).await?.or(of_script);
         let retry = job.retry.clone().or_else(|| {
             let active = tasks.iter().filter(|t| !t.task.state.is_final());
             active.filter_map(|t| t.retry.clone()).max_by_key(|r| r.attempts)
         });
         let mut comments = comments(job, progress.as_ref(), retry.as_ref(), blockers, &wait, now);
+        script::describe_script(job, position, &mut comments);
         let missing_node = tasks.iter().find_map(TaskStatus::missing_node);
         comments.note(missing_node.clone());
         let (undo_comment, undo_action) = self.undo_state(job, now).await?;
-        let available_action = undo_action.or(job.is_postponed().then_some("complete"));
+        // A file is undone as a whole.
+        let available_action = undo_action
+            .filter(|_| job.parent.is_none())
+            .or(job.is_postponed().then_some("complete"));
         comments.add(
-            if undone_by(job).is_some() { Summary } else { Note },
+            if job.undone_by().is_some() { Summary } else { Note },
             undo_comment,
         );
         comments.note(read_only_comment(job, &self.worker.catalog.view()));
@@ -368,7 +374,7 @@ impl Ddl {
             estimated: job.estimated,
             actual_cost: job.actual_cost,
             verified: job.verified.clone(),
-            undone_by: undone_by(job),
+            undone_by: job.undone_by(),
             available_action,
             submitted_by: job.submitted_by.clone(),
             blocked_by_jobs: wait.jobs,
@@ -386,7 +392,7 @@ impl Ddl {
     /// undo or discarded by it. If a later change prevents the undo, the comment gives the reason.
     /// Also returns the action that reverses the job, if one is available.
     async fn undo_state(&self, job: &Job, now: Timestamp) -> Result<(Option<String>, Option<&'static str>)> {
-        if let Some(id) = undone_by(job) {
+        if let Some(id) = job.undone_by() {
             return Ok((Some(format!("undone by job {id}")), None));
         }
         if !job.retained_tables.is_empty() && job.state.is_finished() {
@@ -398,7 +404,9 @@ impl Ddl {
             .undo
             .as_ref()
             .map(|undo| undo.until_ms.saturating_sub(now.millis()));
-        let Some(left_ms) = left_ms.filter(|left_ms| *left_ms > 0 && job.state == JobState::Synced) else {
+        let Some(left_ms) =
+            left_ms.filter(|left_ms| *left_ms > 0 && (job.state == JobState::Synced || job.has_journal()))
+        else {
             return Ok((None, None));
         };
         let left = time_left(left_ms);
@@ -509,10 +517,6 @@ fn time_left(millis: u64) -> String {
     }
 }
 
-fn undone_by(job: &Job) -> Option<JobId> {
-    job.undo.as_ref()?.undone_by
-}
-
 fn conflict_rows(job: &Job) -> Vec<ConflictRow> {
     let rows = job.conflicts.iter().zip(0..).map(|(conflict, at)| ConflictRow {
         job_id: job.id,
@@ -529,7 +533,7 @@ fn conflict_rows(job: &Job) -> Vec<ConflictRow> {
             false => Vec::new(),
         },
     });
-    rows.collect()
+    rows.chain(script::skipped_rows(job)).collect()
 }
 
 fn read_only_comment(job: &Job, view: &SchemaView) -> Option<String> {

@@ -36,6 +36,7 @@ mod programs;
 mod retention;
 mod row_keys;
 mod schema_objects;
+mod script;
 mod stalls;
 mod statistics;
 mod step;

@@ -24,6 +24,7 @@
 //!   definition. `handle_maker.rs` computes their handles.
 //! - `retained.rs`: maintains the values that rows retain for an undo. `expired_values.rs`
 //!   ([`ExpiredValueFilter`]) removes them afterwards.
+//! - `simulated_dml.rs` ([`DmlSimulator`]): applies an UPDATE or DELETE to scanned rows, for the check of a file.
 //! - `type_change.rs`: validates values against a column's new type while the type is being changed.
 //! - `check.rs`: compares indexes with their table and computes checksums. `digest.rs`, `ranges.rs` and
 //!   `scan.rs` compute digests of key ranges in parallel, and `limiter.rs` throttles the reads.
@@ -81,6 +82,7 @@ mod retained;
 mod row_numbers;
 mod row_order;
 mod scan;
+mod simulated_dml;
 mod snapshot_correction;
 mod terms;
 mod type_change;
@@ -122,6 +124,7 @@ pub use repartition_copier::{RepartitionCopier, ranges_only_in};
 pub use retained::{DefaultFill, evictable_restores, has_row_default, is_only_in_key, lacks_default};
 pub use row_numbers::{NumberColumn, NumberReader};
 pub use scan::{live as live_scan_options, options as scan_options, stored as stored_scan_options};
+pub use simulated_dml::{DmlSimulator, SimpleDml};
 pub use snapshot_correction::{correct_snapshot, is_record_key, take_snapshot};
 pub use terms::{append_cell, append_list, term_number};
 pub use type_change::{TypeChangeValidator, TypeChangeViolation, exceeds_column_type};

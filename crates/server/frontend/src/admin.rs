@@ -31,6 +31,7 @@ use ilmenite_types::Datum;
 use ilmenite_vars::{SetValue, find};
 
 use crate::analyze;
+use crate::script_job::apply_file;
 pub(crate) use undo::preview_undo;
 
 /// The number of finished jobs that ADMIN SHOW DDL JOBS lists when the statement gives no limit.
@@ -117,6 +118,15 @@ pub(crate) async fn run(
             let rows = ctx.statement.cancel.run_until_cancelled(running).await;
             rows.ok_or_else(|| ctx.statement.stop_error())??.send(sink).await
         }
+        Admin::File {
+            applies,
+            name,
+            text,
+            after,
+        } => {
+            let state = Box::pin(apply_file(ctx, *applies, [name, text], *after)).await?;
+            state.send(sink).await
+        }
         Admin::Split(split) => {
             let (_, table) = find_table(ctx, &split.table)?;
             crate::regions::split_table(ctx, split, table)
@@ -172,8 +182,9 @@ async fn check_index(ctx: &SessionContext, table: &TableName, index: &str) -> Re
 /// Checks the privileges on all of a statement's jobs before any job is affected.
 async fn check_privileges(ctx: &SessionContext, statement: &Admin) -> Result<()> {
     match statement {
-        // The migration statements check their own privileges, and the listings are filtered.
+        // The statements on migrations and files check their own privileges, and the listings are filtered.
         Admin::Migration(_)
+        | Admin::File { .. }
         | Admin::ShowDdlJobs { .. }
         | Admin::ShowDdlJobQueries { .. }
         | Admin::ShowDdlJobQueriesLimit { .. } => {}

@@ -28,8 +28,8 @@ use crate::session::Session;
 use crate::statement::{binding, bulk_copy, explain, load, recommend};
 use crate::statement_type::StatementType;
 use crate::{
-    accounts, admin, analyze, backup, export, import, lock_tables, server_control, set, statement_counters,
-    statement_log,
+    accounts, admin, analyze, backup, export, import, lock_tables, script_job, server_control, set,
+    statement_counters, statement_log,
 };
 
 /// A statement to execute with its parameters: either a parsed statement, or a prepared query with its cached
@@ -400,6 +400,7 @@ impl Session {
             }
             Statement::LoadData(load) => Box::pin(load::load_data(ctx, load, sink)).await,
             Statement::ImportInto(import) => import::import_into(ctx, import, sink).boxed().await,
+            Statement::Batch(batch) => script_job::run_batch(ctx, parsed, batch, sink).boxed().await,
             Statement::CancelImport(id) => Box::pin(import::cancel(ctx, *id)).await,
             Statement::Explain(it) if it.is_of_load() => load::explain_load(ctx, it, sink).boxed().await,
             Statement::Explain(explain) => Box::pin(explain::explain(ctx, explain, params, sink)).await,

@@ -13,6 +13,7 @@
 //! - `statement` implements EXPLAIN, LOAD DATA, RECOMMEND INDEX and plan bindings.
 //! - `set`, `accounts` and `lock_tables` implement SET, the account statements and LOCK TABLES.
 //! - `programs` runs stored procedures, functions, triggers and events.
+//! - `script_job` runs backfills and migration files as jobs.
 //! - `regions` splits new tables into regions.
 //! - `server_control` implements FLUSH and SHUTDOWN.
 //! - `admin` and `analyze` implement ADMIN, table maintenance and the statistics statements.
@@ -44,6 +45,7 @@ mod programs;
 mod regions;
 mod replication;
 mod schema_change;
+mod script_job;
 mod server_control;
 mod server_files;
 mod session;

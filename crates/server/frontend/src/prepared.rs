@@ -97,6 +97,15 @@ impl PreparedStatements {
         self.by_name.get(name).map(SessionPreparedStatement::parsed)
     }
 
+    /// Returns the name and the text of each statement that PREPARE has defined.
+    pub(crate) fn texts(&self) -> Vec<(String, String)> {
+        let named = self.by_name.iter();
+        let mut texts =
+            Vec::from_iter(named.map(|(name, prepared)| (name.clone(), prepared.parsed().text.to_string())));
+        texts.sort_unstable();
+        texts
+    }
+
     pub(crate) fn clear(&mut self) {
         self.by_id.clear();
         self.by_name.clear();

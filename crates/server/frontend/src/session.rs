@@ -13,6 +13,7 @@ use ilmenite_expr::{Coercibility, SqlMode};
 use ilmenite_infoschema::default_text;
 use ilmenite_parser::{Statement, Statements, Template};
 use ilmenite_plan::{Privilege, ResultColumn};
+use ilmenite_session::journal::SavedSession;
 use ilmenite_session::statement::DiscardSink;
 use ilmenite_session::summary::Recorder;
 use ilmenite_session::{Counter, NodeServices, SessionContext, SessionEntry, StatusCounters, first_roles};
@@ -179,6 +180,24 @@ impl Session {
             is_closed: false,
             collation: 0,
             interactive: false,
+        }
+    }
+
+    /// Makes an internal session act as the account of a saved one, whose changes then apply to it as to a client.
+    pub(crate) fn log_in_as(&mut self, saved: &SavedSession) -> Result<()> {
+        self.accounts_generation = Some(self.ctx.engine.accounts_generation());
+        self.account_id = saved.log_in(&mut self.ctx)?;
+        Ok(())
+    }
+
+    /// Begins work that has no SQL text. The process list shows it as `description`, and KILL interrupts it.
+    pub(crate) fn begin_internal_statement(&mut self, description: &str) -> Result<()> {
+        self.ctx.renew_statement(description.into());
+        self.ctx.txn.set_statement(description.into());
+        self.entry.begin(self.ctx.statement.clone(), &self.ctx.database);
+        match self.entry.killed().is_cancelled() {
+            true => Err(Error::query_interrupted()),
+            false => Ok(()),
         }
     }
 

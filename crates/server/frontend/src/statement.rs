@@ -12,4 +12,4 @@ pub(crate) mod explain;
 pub(crate) mod load;
 pub(crate) mod preparable;
 pub(crate) mod recommend;
-mod script;
+pub(crate) mod script;

@@ -13,6 +13,7 @@ pub(crate) fn is_audited(statement: &Statement) -> bool {
     match statement {
         Statement::Ddl(_)
         | Statement::ImportInto(_)
+        | Statement::Batch(_)
         | Statement::CancelImport(_)
         | Statement::Account(_)
         | Statement::Backup(_)
@@ -31,6 +32,7 @@ pub(crate) fn is_audited(statement: &Statement) -> bool {
             Admin::ShowDdl
                 | Admin::ShowStandbys
                 | Admin::ShowUpgrade
+                | Admin::File { applies: false, .. }
                 | Admin::ShowDdlJobs { .. }
                 | Admin::ShowDdlJobQueries { .. }
                 | Admin::ShowDdlJobQueriesLimit { .. }

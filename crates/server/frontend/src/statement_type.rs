@@ -46,7 +46,7 @@ impl StatementType {
                 S::Delete(_) => Self::Delete,
             },
             Statement::LoadData(_) | Statement::ImportInto(_) => Self::Load,
-            Statement::Ddl(_) => Self::Ddl,
+            Statement::Ddl(_) | Statement::Batch(_) => Self::Ddl,
             Statement::Admin(_) => Self::Admin,
             Statement::Show(_) | Statement::Explain(_) => Self::Show,
             Statement::Replica(ilmenite_parser::ReplicaStatement::ShowStatus { .. }) => Self::Show,

@@ -29,9 +29,15 @@ pub struct StatementEnv<'a> {
     pub spill_dir: &'a Arc<SpillDir>,
     pub statement: &'a StatementContext,
     pub settings: Settings,
+    /// The only record keys that an UPDATE or DELETE may change, if it is a batch of a backfill.
+    pub batch_keys: Option<&'a ilmenite_store::KeyRange>,
 }
 
 impl StatementEnv<'_> {
+    pub(crate) fn is_in_batch(&self, key: &[u8]) -> bool {
+        self.batch_keys.is_none_or(|keys| keys.contains(key))
+    }
+
     /// Returns the writer for a table whose rows the statement changes.
     pub(crate) fn target(&self, table: &TableRef) -> Result<Arc<WritableTable>> {
         self.pins.check_not_followed(table)?;

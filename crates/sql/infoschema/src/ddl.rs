@@ -1,5 +1,5 @@
 //! Defines the tables that describe running and finished schema changes: DDL_JOBS, DDL_SUBTASKS, DDL_SAMPLES,
-//! DDL_BLOCKERS and DDL_CONFLICTS.
+//! DDL_BLOCKERS, DDL_CONFLICTS and DDL_FILES.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -140,6 +140,19 @@ pub(crate) const TABLES: &[VirtualTableDefinition] = &[
             FIRST_ROW text
             SECOND_ROW text",
         source: VirtualRowSource::Store(conflicts),
+    },
+    VirtualTableDefinition {
+        schema: "information_schema",
+        name: "DDL_FILES",
+        columns: "
+            JOB_ID bigint
+            DB_NAME varchar(64)
+            FILE_NAME varchar(255)
+            CHECKSUM varchar(64)
+            STATE varchar(16)
+            SUBMITTED_BY varchar(288)
+            CREATE_TIME datetime(6)",
+        source: VirtualRowSource::Store(files),
     },
 ];
 
@@ -448,6 +461,31 @@ fn conflicts<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFutur
             ]);
         }
         Ok(rows)
+    }
+    .boxed()
+}
+
+fn files<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>> {
+    async move {
+        let (files, view) = (ctx.engine.ddl.applied_files().await?, ctx.engine.catalog.view());
+        let rows = files.into_iter().filter_map(|file| {
+            let database = match file.schema_id {
+                0 => has_super(ctx).then_some("")?,
+                id => &view.schema_by_id(id)?.name.original,
+            };
+            (database.is_empty() || sees_object(ctx, database, "")).then(|| {
+                vec![
+                    Datum::Int(file.job),
+                    Datum::text(database.to_owned()),
+                    Datum::text(file.name),
+                    Datum::text(file.checksum),
+                    Datum::text(file.state.as_str()),
+                    Datum::text(file.submitted_by),
+                    datetime(ctx, file.submitted.millis()),
+                ]
+            })
+        });
+        Ok(rows.collect())
     }
     .boxed()
 }

@@ -4,7 +4,8 @@
 //! checked against the account's current grants, so a REVOKE also applies to jobs that the account submitted.
 
 use ilmenite_alter::{
-    AlterAction, DdlStatement, IndexSpec, JobId, PartitionChange, ProgramAction, ProgramChange, TableName,
+    AlterAction, DdlStatement, IndexSpec, JobId, PartitionChange, ProgramAction, ProgramChange,
+    ScriptSubject, TableName,
 };
 use ilmenite_catalog::{Definer, Name, ProgramKind, RoutineKind, ViewSecurity};
 use ilmenite_ddl::Job;
@@ -87,6 +88,12 @@ pub fn check_statement_privileges(ctx: &SessionContext, statement: &DdlStatement
         S::Program(change) => check_program(ctx, change),
         // An import holds the credentials of its submitter, so no other account could make the same change.
         S::ImportInto(import) if import.user == ctx.users.account => on_subject(&[Insert]),
+        // A script runs with its submitter's privileges, and its undo can restore rows of any table that it changed.
+        S::Script(script) if script.account == ctx.users.account => match &script.subject {
+            ScriptSubject::Backfill { deletes: true, .. } => on_subject(&[Privilege::Delete]),
+            ScriptSubject::Backfill { .. } => on_subject(&[Privilege::Update]),
+            ScriptSubject::File(_) => on_subject(&[Alter]),
+        },
         S::RecoverTable {
             table: Some(table),
             to,

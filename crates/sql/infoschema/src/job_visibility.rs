@@ -51,6 +51,7 @@ fn sees_definition(ctx: &SessionContext, job: &JobRow) -> bool {
     let (grants, database, table) = (&ctx.privileges.grants, &job.db_name, &job.table_name);
     match &job.job_type {
         kind if kind.contains("view") => grants.has(Privilege::ShowView, database, table),
+        kind if kind.contains("batch") => sees_values(ctx, database, table),
         kind if kind.contains("routine") => ctx.privileges.sees_all_routine_bodies(),
         kind if kind.contains("trigger") => grants.has(Privilege::Trigger, database, table),
         kind if kind.contains("event") => grants.has(Privilege::Event, database, ""),

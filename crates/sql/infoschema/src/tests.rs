@@ -40,6 +40,7 @@ fn every_table_is_found_by_its_name() {
         "information_schema.DDL_SUBTASKS",
         "information_schema.DDL_BLOCKERS",
         "information_schema.DDL_CONFLICTS",
+        "information_schema.DDL_FILES",
         "information_schema.TIDB_INDEXES",
         "performance_schema.session_variables",
         "performance_schema.global_variables",

@@ -56,6 +56,7 @@ mod followed;
 mod gc_retention;
 mod gtid_variables;
 mod import_services;
+pub mod journal;
 mod lex_mode;
 mod lock_visibility;
 mod login;

@@ -29,6 +29,7 @@ use ilmenite_vars::{Isolation, TypedVars};
 use parking_lot::Mutex;
 
 use crate::followed::FollowedState;
+use crate::journal::JournalRecorder;
 use crate::modified_row_counts::ModifiedRowCounts;
 use crate::row_locks::{ConnectionLocks, RowLocks};
 use crate::user_locks::UserLockTable;
@@ -66,6 +67,8 @@ pub struct SessionTxn {
     user_locks: Arc<UserLockTable>,
     /// The timestamp of the current statement's latest commit, or `Timestamp::MAX` if a job made the commit.
     pub last_commit: Mutex<Option<Timestamp>>,
+    /// The recorder of the changes, if the session runs a script job.
+    pub recorder: Option<Box<JournalRecorder>>,
 }
 
 /// An open multi-statement transaction.
@@ -114,6 +117,7 @@ impl SessionTxn {
             row_locks,
             user_locks,
             last_commit: Mutex::new(None),
+            recorder: None,
         }
     }
 
@@ -180,6 +184,12 @@ impl SessionTxn {
     /// See `TransactionPins::relink`.
     pub(crate) fn relink(&self, table: ilmenite_catalog::TableRef) {
         self.pins.lock().relink(table);
+    }
+
+    /// Returns the keys to which a backfill restricts the current statement.
+    pub(crate) fn batch_keys(&self) -> Option<&ilmenite_store::KeyRange> {
+        let (_, keys) = self.recorder.as_ref()?.batch.as_ref()?;
+        (!self.is_nested()).then_some(keys)
     }
 
     /// Records that a job has committed on behalf of the current statement.
@@ -456,6 +466,9 @@ impl SessionTxn {
     /// Returns the transaction in which a statement runs, starting one if necessary.
     pub async fn statement(&mut self, vars: &TypedVars, access: Access) -> Result<StatementTxn> {
         self.confirm_user_locks()?;
+        if let Some(recorder) = &mut self.recorder {
+            recorder.checks_foreign_keys = vars.foreign_key_checks;
+        }
         if access == Access::Nothing {
             return Ok(StatementTxn {
                 txn: None,
@@ -521,6 +534,10 @@ impl SessionTxn {
 
     /// Connects a transaction to the connection's memory quota and to the node's services.
     fn attach(&self, txn: &mut Transaction) {
+        if self.recorder.is_some() {
+            // The recorder could not find staged writes.
+            txn.keep_in_memory();
+        }
         txn.count_memory(&self.memory);
         txn.allow_spilling(&self.spill_dir, self.memory.quota_bytes());
         self.row_locks.observe(txn, &self.current_statement.text);
@@ -592,6 +609,10 @@ impl SessionTxn {
     }
 
     async fn commit_one(&self, mut txn: Transaction) -> Result<()> {
+        if let Some(recorder) = &self.recorder {
+            let tables = self.pins.lock().tables(|table| table.has_rows());
+            Box::pin(recorder.record(&mut txn, tables)).await?;
+        }
         if txn.is_read_only() {
             return Ok(txn.commit_read_only().await?);
         }

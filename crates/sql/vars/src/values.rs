@@ -422,6 +422,10 @@ impl SessionVars {
     /// Sets a session value, which must already be normalized.
     pub fn set(&mut self, at: usize, value: impl Into<Arc<str>>) {
         self.own.insert(at, value.into());
+        self.update_typed();
+    }
+
+    fn update_typed(&mut self) {
         let typed = TypedVars::of(|name| match position(name) {
             Some(at) => self.session_value(at),
             None => Arc::from(""),
@@ -434,6 +438,39 @@ impl SessionVars {
     pub fn is_assigned(&self, globals: &Globals, name: &str) -> bool {
         // A built-in default is only ever shared, and never copied.
         position(name).is_some_and(|at| !Arc::ptr_eq(&self.session_value(at), &globals.base[at]))
+    }
+
+    /// Returns the names and values of the session variables that do not have their built-in default.
+    pub fn assigned(&self, globals: &Globals) -> Vec<(String, String)> {
+        let own = VARIABLES.iter().enumerate().filter(|(_, def)| def.has_session());
+        own.map(|(at, def)| (at, def, self.session_value(at)))
+            .filter(|(at, _, value)| !Arc::ptr_eq(value, &globals.base[*at]))
+            .map(|(_, def, value)| (def.name.to_owned(), value.to_string()))
+            .collect()
+    }
+
+    /// Recreates a session's variables from the result of `assigned`, whatever the global values are now.
+    pub fn from_assigned(globals: &Globals, assigned: &[(String, String)]) -> Self {
+        let mut vars = SessionVars::new(globals);
+        let defaults = globals.base.iter().cloned().enumerate();
+        vars.own
+            .extend(defaults.filter(|(at, _)| VARIABLES[*at].has_session()));
+        let known = assigned
+            .iter()
+            .filter_map(|(name, value)| Some((position(name)?, value.as_str().into())));
+        vars.own.extend(known);
+        vars.update_typed();
+        vars
+    }
+
+    /// Adjusts the effective values for one batch of a backfill that began at `now_seconds`. Unless the batch `waits`,
+    /// it fails at the first locked row.
+    pub fn for_batch(&mut self, now_seconds: f64, waits: bool) {
+        self.typed.isolation = crate::Isolation::ReadCommitted;
+        self.typed.fixed_timestamp = Some(now_seconds);
+        if !waits {
+            self.typed.lock_wait_timeout = std::time::Duration::ZERO;
+        }
     }
 
     /// Sets a session value by name, without validating it.

@@ -136,6 +136,13 @@ pub enum Admin {
     ShowDdlJobQueries {
         ids: Vec<i64>,
     },
+    /// `ADMIN {APPLY | CHECK} FILE name FROM text [AFTER JOB id]`.
+    File {
+        applies: bool,
+        name: crate::sql::Expr,
+        text: crate::sql::Expr,
+        after: Option<i64>,
+    },
     ShowDdlJobQueriesLimit {
         limit: u64,
         offset: u64,

@@ -7,14 +7,15 @@
 //!   then gets its real default.
 //! - A column that an undo restores is added first, then filled by row events, and then gets its indexes.
 //! - Each new FULLTEXT index gets a statement of its own, because InnoDB builds only one at a time.
+//! - A foreign key is dropped while its two sides have integers of different sizes, and is added again afterwards.
 //! - If MySQL's values cannot be predicted, the table is truncated, altered and filled again.
 
 use std::sync::Arc;
 
 use ilmenite_alter::AlterAction;
 use ilmenite_alter::schema::rename_constraints;
-use ilmenite_auth::quote::quoted;
-use ilmenite_catalog::{ColumnInfo, DefaultKind, TableInfo};
+use ilmenite_auth::quote::{identifier, quoted};
+use ilmenite_catalog::{ColumnInfo, DefaultKind, ForeignKey, SchemaView, TableInfo};
 use ilmenite_ddl::Job;
 use ilmenite_infoschema::default_text;
 use ilmenite_infoschema::show::partition_by;
@@ -24,7 +25,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
 use super::clauses::clauses;
-use super::mysql_table::{MysqlTable, column_text};
+use super::mysql_table::{MysqlTable, column_text, with_stored_spelling};
 use super::{Located, Script, UTC};
 use crate::schema_change::{RowSet, SchemaChange};
 
@@ -71,6 +72,13 @@ pub(super) fn alter_table(
     (old, new): (&Located, &Located),
     reloads: bool,
 ) {
+    for (child, key) in keys_unknown_to_mysql(&new.table, change.after, change.before) {
+        let name = identifier(&key.name.original);
+        log.run(
+            &child.database,
+            format!("ALTER TABLE {} DROP FOREIGN KEY {name}", child.quoted()),
+        );
+    }
     let mut renamed = TableInfo::clone(&old.table);
     if old.quoted() != new.quoted() {
         log.run(
@@ -123,6 +131,38 @@ pub(super) fn alter_table(
     if reloads {
         log.insert_all(new, change.commit_ts);
     }
+    for (child, key) in keys_unknown_to_mysql(&old.table, change.before, change.after) {
+        let clause = with_stored_spelling(key, change.after).clause(&child.database);
+        log.run(
+            &child.database,
+            format!("ALTER TABLE {} ADD {clause}", child.quoted()),
+        );
+    }
+}
+
+/// Returns the other tables' foreign keys to `parent` that a replica lacks in the schema `without` and has in `with`.
+/// `parent` is in the first schema, and the results are from the second.
+fn keys_unknown_to_mysql<'v>(
+    parent: &TableInfo,
+    without: &SchemaView,
+    with: &'v SchemaView,
+) -> Vec<(Located, &'v ForeignKey)> {
+    let children = parent.foreign_keys.referred_by.iter();
+    let keys = children
+        .filter(|it| it.child.table != parent.id)
+        .filter_map(|it| {
+            let missing = without
+                .table_by_id(it.child.table)?
+                .foreign_keys
+                .by_id(it.foreign_key)?;
+            let key = with
+                .table_by_id(it.child.table)?
+                .foreign_keys
+                .by_id(it.foreign_key)?;
+            let child = Located::by_id(with, it.child.table).ok()?;
+            (missing.resized_by.is_some() && key.resized_by.is_none()).then_some((child, key))
+        });
+    keys.collect()
 }
 
 /// Returns the columns that both definitions have, as pairs of the old and the new column.

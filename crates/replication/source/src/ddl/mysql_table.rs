@@ -96,7 +96,12 @@ impl MysqlTable {
         };
         let partition = table.partition.as_deref().filter(is_portable).cloned();
         let has_primary = keys.iter().any(|key| key.primary);
-        let foreign_keys = table.foreign_keys.own.iter();
+        // MySQL refuses a foreign key between integers of different sizes, even without `foreign_key_checks`.
+        let foreign_keys = table
+            .foreign_keys
+            .own
+            .iter()
+            .filter(|key| key.resized_by.is_none());
         MysqlTable {
             columns: table.public_columns().map(mysql_column).collect(),
             keys: keys
@@ -233,7 +238,7 @@ fn mysql_key(table: &TableInfo, key: Key<'_>, has_primary: bool) -> MysqlKey {
 }
 
 /// Returns the foreign key with its parent's name spelled as in the catalog, and not as in the statement.
-fn with_stored_spelling(key: &ForeignKey, view: &SchemaView) -> ForeignKey {
+pub(super) fn with_stored_spelling(key: &ForeignKey, view: &SchemaView) -> ForeignKey {
     let mut key = key.clone();
     if let Some(schema) = view.schema(&key.ref_schema.lower) {
         key.ref_schema = schema.name.clone();

@@ -3,16 +3,16 @@
 
 use ilmenite_catalog::{
     ColumnId, ColumnInfo, ForeignKey, ForeignKeyBackReference, ForeignKeyTarget, IndexInfo, KeyPath, Name,
-    ReferentialAction, SchemaState, TableInfo,
+    ReferentialAction, SchemaState, SchemaView, TableInfo,
 };
 use ilmenite_error::Error;
 use ilmenite_types::TypeCode;
 
 use super::check_name;
 use super::column_diff::keeps_values;
-use crate::JobWarning;
 use crate::error::{DdlError, Result};
 use crate::statement::{AlterAction, ForeignKeySpec, IndexPart, IndexSpec};
+use crate::{JobId, JobWarning};
 
 /// Returns whether the index starts with `columns`, so that it can support a foreign key on them.
 fn starts_with_columns(key: &IndexSpec, columns: &[Name]) -> bool {
@@ -196,6 +196,7 @@ pub(super) fn foreign_key_from_spec(
         parent: None,
         column_ids: Vec::new(),
         parent_types: Vec::new(),
+        resized_by: None,
         unknown: Default::default(),
     }
 }
@@ -227,16 +228,23 @@ fn public_column<'t>(table: &'t TableInfo, name: &Name) -> Option<&'t ColumnInfo
     table.public_columns().find(|c| c.name.lower == name.lower)
 }
 
+/// The differences that a job may create between the two sides of a foreign key. Existing ones may always remain.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct AllowedDifferences {
+    /// Whether string columns may get different collations.
+    pub collations: bool,
+    /// The migration file's job, if integer columns may get different sizes until that file ends.
+    pub sizes_during: Option<JobId>,
+}
+
 /// Links a foreign key of `child` to `parent`, and returns the linked key and the parent's record of
 /// it. This is the only place that decides whether a foreign key between two tables is valid. It runs when
 /// the foreign key is created and after every change to either table.
-///
-/// The collations of string columns may differ only if `may_convert` is set, or if they differed before.
 pub fn link_foreign_key(
     child: &TableInfo,
     key: &ForeignKey,
     parent: &TableInfo,
-    may_convert: bool,
+    allowed: AllowedDifferences,
 ) -> Result<(ForeignKey, ForeignKeyBackReference)> {
     // Reject foreign keys that involve a global temporary table, because its rows are visible to only one
     // transaction.
@@ -248,7 +256,7 @@ pub fn link_foreign_key(
     }
     let name = || key.name.original.clone();
     let columns = child_columns(child, key)?;
-    let mut ref_columns = Vec::with_capacity(columns.len());
+    let (mut ref_columns, mut resized_by) = (Vec::with_capacity(columns.len()), None);
     for (column, ref_name) in columns.iter().zip(&key.ref_columns) {
         let missing = || DdlError::ForeignKeyColumnMissing {
             column: ref_name.original.clone(),
@@ -262,12 +270,19 @@ pub fn link_foreign_key(
         let is_latin1_bin = |column: &ColumnInfo| {
             column.field_type.collation.id() == ilmenite_types::Collation::LATIN1_BIN.id()
         };
-        let may_differ = (may_convert
+        let may_differ = (allowed.collations
             || (is_latin1_bin(column) && is_latin1_bin(ref_column))
             || !key.parent_types.is_empty())
             && is_text(column)
             && is_text(ref_column);
-        if !may_differ && !have_same_key_encoding(column, ref_column) {
+        let has_other_size =
+            column.field_type.is_integer() && column.field_type.tp != ref_column.field_type.tp;
+        if has_other_size {
+            resized_by = key.resized_by.or(allowed.sizes_during);
+        }
+        if (!may_differ && !have_same_key_encoding(column, ref_column))
+            || (has_other_size && resized_by.is_none())
+        {
             return Err(DdlError::ForeignKeyIncompatible {
                 column: column.name.original.clone(),
                 ref_column: ref_column.name.original.clone(),
@@ -315,9 +330,39 @@ pub fn link_foreign_key(
     let linked = ForeignKey {
         parent: Some(parent),
         parent_types,
+        resized_by,
         ..key.clone()
     };
     Ok((linked, back_reference))
+}
+
+/// Fails if the migration file of `job` has left the two sides of a foreign key with integers of different sizes.
+pub fn check_equal_sizes(view: &SchemaView, job: JobId) -> Result<(), Error> {
+    for child in view.all_tables() {
+        for key in child
+            .foreign_keys
+            .own
+            .iter()
+            .filter(|key| key.resized_by == Some(job))
+        {
+            let Some(parent) = key.parent.and_then(|parent| view.table_by_id(parent.table)) else {
+                continue;
+            };
+            let key = ForeignKey {
+                resized_by: None,
+                ..key.clone()
+            };
+            link_foreign_key(child, &key, parent, AllowedDifferences::default()).map_err(|error| {
+                let mut error = Error::from(error);
+                error.message += &format!(
+                    " Change the tables {} and {} in the same file.",
+                    child.name, parent.name
+                );
+                error
+            })?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the index or primary key through which the child rows of a foreign key are looked up. The child
@@ -376,9 +421,11 @@ fn have_same_key_encoding(a: &ColumnInfo, b: &ColumnInfo) -> bool {
         return a.collation == b.collation
             && (!a.is_binary_string() || (fixed(a.tp) == fixed(b.tp) && (!fixed(a.tp) || a.flen == b.flen)));
     }
+    if a.is_integer() && b.is_integer() {
+        return a.is_unsigned() == b.is_unsigned();
+    }
     a.tp == b.tp
         && (a.tp != TypeCode::Double || !a.rounds_differently(b))
-        && (!a.is_integer() || a.is_unsigned() == b.is_unsigned())
         && (a.tp != TypeCode::NewDecimal || a.decimal_shape() == b.decimal_shape())
 }
 

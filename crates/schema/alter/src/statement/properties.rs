@@ -4,6 +4,7 @@ use ilmenite_catalog::{LockMode, Name, ReadOnly};
 use serde::{Deserialize, Serialize};
 
 use super::program::ProgramChange;
+use super::script::{MigrationFile, Script, ScriptSubject};
 use super::{AlterAction, DdlStatement, PartitionChange, TableName};
 use crate::error::{DdlError, Result};
 use crate::ids::JobId;
@@ -101,6 +102,18 @@ impl DdlStatement {
                 ..
             }
         )
+    }
+
+    pub fn script(&self) -> Option<&Script> {
+        match self {
+            DdlStatement::Script(script) => Some(script),
+            _ => None,
+        }
+    }
+
+    /// Returns the migration file that the statement applies or undoes.
+    pub fn file(&self) -> Option<&MigrationFile> {
+        self.script()?.file()
     }
 
     pub fn imports(&self) -> bool {
@@ -255,6 +268,11 @@ impl DdlStatement {
                 }
                 all
             }
+            DdlStatement::Script(script) => match &script.subject {
+                ScriptSubject::Backfill { table: name, .. } => vec![table(name)],
+                // The jobs that a file submits would otherwise wait for it.
+                ScriptSubject::File(_) => Vec::new(),
+            },
             DdlStatement::LockTables { tables } => tables.iter().map(|(name, _)| table(name)).collect(),
             DdlStatement::UnlockTables { .. }
             | DdlStatement::SetReadOnly {
@@ -311,6 +329,10 @@ impl DdlStatement {
                 (create.schema.original.clone(), create.table.name.original.clone())
             }
             DdlStatement::ImportInto(import) => names(&import.table),
+            DdlStatement::Script(script) => match &script.subject {
+                ScriptSubject::Backfill { table, .. } => names(table),
+                ScriptSubject::File(file) => (file.database.original.clone(), String::new()),
+            },
             DdlStatement::Program(change) => {
                 let table = change.table().cloned().unwrap_or_default();
                 (change.schema.original.clone(), table.original)

@@ -3,7 +3,7 @@
 use ilmenite_alter::schema::{SubJob, copy_target};
 use ilmenite_alter::{DdlError, DdlStatement, PartitionChange, Result, TableName};
 use ilmenite_catalog::{ForeignKey, ForeignKeys, Name, RowNumbering, SchemaView, TableId, TableInfo};
-use ilmenite_table::RowExtender;
+use ilmenite_table::{RowExtender, SimpleDml};
 
 use super::PlannedChange;
 use super::checks::{ParentLookup, ReferenceViolation};
@@ -63,6 +63,35 @@ pub(super) fn plan(history: &mut RowHistory, change: &PlannedChange<'_>) -> Resu
         planner.plan.pipelines.insert(0, pipeline);
     }
     Ok(planner.plan)
+}
+
+/// Plans the validation of an UPDATE or DELETE of `table`, which is in `view`.
+pub(super) fn plan_dml(
+    history: &mut RowHistory,
+    view: &SchemaView,
+    table: &TableInfo,
+    dml: SimpleDml,
+) -> ValidationPlan {
+    history.register(view, table.id);
+    let changes = |at: usize| {
+        let mut assigned = dml.assignments.iter();
+        assigned.any(|(column, _)| *column == at || table.columns[at].is_generated())
+    };
+    let unique = table.maintained_indexes().filter(|index| index.unique);
+    let changed = unique.filter(|index| index.columns.iter().any(|part| changes(part.offset)));
+    let key_rules = Vec::from_iter(changed.map(|index| KeyRule::Index(without_partitions(table), index.id)));
+    let transform = Transform::Dml(Box::new((*without_partitions(table), dml)));
+    let step = RowStep::between(table, table, transform);
+    let mut pipeline = history.replay(table.physical_ids());
+    pipeline.stages.push(Stage::Transform(step.clone()));
+    let keys = (0..key_rules.len()).map(|rule| Stage::Keys(rule as u16, KeyRole::Checked));
+    pipeline.stages.extend(keys);
+    ValidationPlan {
+        pipelines: vec![pipeline],
+        key_rules,
+        steps: vec![step],
+        tables: vec![table.id],
+    }
 }
 
 fn find_table<'v>(view: &'v SchemaView, name: &TableName) -> Result<&'v TableInfo> {

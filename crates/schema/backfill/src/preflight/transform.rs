@@ -10,7 +10,8 @@ use ilmenite_codec::row::RowWriter;
 use ilmenite_codec::{HandleRef, RowDecoder, encode_record_key};
 use ilmenite_store::KvBatch;
 use ilmenite_table::{
-    HandleMaker, NumberReader, RepartitionCopier, RowConverter, RowExtender, handle_layout, row_column,
+    DmlSimulator, HandleMaker, NumberReader, RepartitionCopier, RowConverter, RowExtender, SimpleDml,
+    handle_layout, row_column,
 };
 use ilmenite_task::TaskError;
 use ilmenite_types::Datum;
@@ -48,6 +49,8 @@ pub(super) enum Transform {
     },
     /// Moves rows to the new partitions of a table that is being repartitioned.
     Repartition(Box<TableInfo>),
+    /// Updates or deletes rows.
+    Dml(Box<(TableInfo, SimpleDml)>),
 }
 
 impl RowStep {
@@ -81,6 +84,7 @@ enum Transformer {
     Rekey(Box<(RowDecoder, HandleMaker, Vec<Datum>)>),
     Convert(Box<RowConverter>),
     Repartition(Box<(RepartitionCopier, PartitioningValues)>),
+    Dml(Box<DmlSimulator>),
 }
 
 pub(super) struct TransformStage {
@@ -109,6 +113,7 @@ impl TransformStage {
                 Transformer::Rekey(Box::new((decoder, HandleMaker::new(to)?, Vec::new())))
             }
             Transform::Convert { from, to } => Transformer::Convert(Box::new(RowConverter::new(from, to)?)),
+            Transform::Dml(change) => Transformer::Dml(Box::new(DmlSimulator::new(&change.0, &change.1)?)),
             Transform::Repartition(table) => {
                 // The copier writes no entries here, so a worker need not load the models of VECTOR indexes.
                 let mut table = table.clone();
@@ -182,6 +187,10 @@ impl TransformStage {
                 let handle = converter.convert(row, handle, self.rows, &mut self.value)?;
                 (Some(handle), &self.value[..])
             }
+            Transformer::Dml(dml) => match dml.apply((row, handle), self.rows as u64, &mut self.value)? {
+                Some(row) => (None, row),
+                None => return Ok(()),
+            },
             Transformer::Repartition(state) => {
                 return match state.0.copy(from, row, handle, out)? {
                     true => Ok(()),
@@ -222,7 +231,7 @@ impl RowStage for TransformStage {
                 }
                 Transformer::Rewrite(extender) => (Phase::Scan, extender.failed_column()),
                 Transformer::Repartition(state) => (Phase::Scan, state.1.describe_last(&state.0)),
-                Transformer::Rekey(_) | Transformer::Convert(_) => (Phase::Scan, None),
+                Transformer::Rekey(_) | Transformer::Convert(_) | Transformer::Dml(_) => (Phase::Scan, None),
             };
             batch.report(phase, Violation::from_expression_error(at, error, cause)?);
             Ok(())

@@ -144,6 +144,14 @@ pub struct ForeignKey {
         skip_serializing_if = "Vec::is_empty"
     )]
     pub parent_types: Vec<FieldType>,
+    /// The job of the migration file that has given the two sides integer columns of different sizes, as long as they
+    /// differ. Such columns have the same keys, so the foreign key is enforced as usual.
+    #[serde(
+        rename = "ilmenite_resized_by",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub resized_by: Option<i64>,
     #[serde(flatten)]
     pub unknown: UnknownFields,
 }

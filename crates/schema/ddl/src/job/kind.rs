@@ -1,6 +1,6 @@
 //! Job types, with TiDB's names and numbers.
 
-use ilmenite_alter::{AlterAction, DdlStatement, PartitionChange, ProgramAction, Result};
+use ilmenite_alter::{AlterAction, DdlStatement, PartitionChange, ProgramAction, Result, ScriptSubject};
 use ilmenite_catalog::ProgramKind;
 use serde::{Deserialize, Serialize};
 
@@ -88,6 +88,11 @@ job_types! {
     AlterEvent = 208, "alter event";
     DropEvent = 209, "drop event";
     CompleteEvent = 210, "complete event";
+    BatchUpdate = 211, "batch update";
+    BatchDelete = 212, "batch delete";
+    ApplyFile = 213, "apply file";
+    UndoBatch = 214, "undo batch";
+    UndoFile = 215, "undo file";
 }
 
 impl From<JobType> for u8 {
@@ -122,6 +127,13 @@ impl JobType {
             DdlStatement::DropTables { .. } => JobType::DropTable,
             DdlStatement::TruncateTable { .. } => JobType::TruncateTable,
             DdlStatement::ImportInto(_) => JobType::ImportInto,
+            DdlStatement::Script(script) => match (&script.subject, script.is_undo) {
+                (ScriptSubject::Backfill { deletes: false, .. }, false) => JobType::BatchUpdate,
+                (ScriptSubject::Backfill { deletes: true, .. }, false) => JobType::BatchDelete,
+                (ScriptSubject::Backfill { .. }, true) => JobType::UndoBatch,
+                (ScriptSubject::File(_), false) => JobType::ApplyFile,
+                (ScriptSubject::File(_), true) => JobType::UndoFile,
+            },
             DdlStatement::RecoverTable { .. } => JobType::RecoverTable,
             DdlStatement::RecoverDatabase { .. } => JobType::RecoverSchema,
             DdlStatement::AlterPartitions { change, .. } => match change {

@@ -32,6 +32,7 @@ pub enum JobPlan {
     /// An EXCHANGE PARTITION that copies the rows of both tables to each other's layout.
     ExchangeCopy,
     Import,
+    Script,
 }
 
 /// The kind of work that a schema change requires.
@@ -214,6 +215,12 @@ impl JobPlan {
                 groups: EXCHANGE_COPY,
                 compatible_until: Validate,
                 irreversible: Publish,
+            },
+            JobPlan::Script => StageList {
+                work: ChangeWorkKind::Rewrite,
+                groups: &[BEGIN, (When::Always, &[Statements]), FINISH],
+                compatible_until: Begin,
+                irreversible: Statements,
             },
             JobPlan::Import => StageList {
                 work: ChangeWorkKind::Rewrite,

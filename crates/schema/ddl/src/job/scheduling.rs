@@ -23,11 +23,9 @@ impl Job {
                 self.state,
                 JobState::Cancelling | JobState::Pausing | JobState::RollingBack
             );
-        !is_exempt
-            && working
-                .filter(|other| other.is_reorg() == self.is_reorg())
-                .count()
-                >= SLOTS
+        // Files have slots of their own, because they wait for other jobs.
+        let class = |job: &Job| job.statement.file().is_none().then(|| job.is_reorg());
+        !is_exempt && working.filter(|other| class(other) == class(self)).count() >= SLOTS
     }
 
     /// Adds the tables related by foreign keys to `involving`. The job may change them together with the

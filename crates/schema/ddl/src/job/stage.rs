@@ -46,6 +46,8 @@ pub enum JobStage {
     Numbered,
     /// Adds the delete-only destination of a copy with another key or encoding.
     PrepareCopy,
+    /// A script job runs its statements, or reverts those of another job.
+    Statements,
     /// Turns to the other table of an exchange.
     OtherTable,
     /// The work on the rows is done, but the change is still invisible. The job waits for

@@ -98,7 +98,10 @@ pub(super) fn comments(
     now: Timestamp,
 ) -> Comments {
     let mut parts = Comments::default();
-    if job.is_reorg() {
+    if job.statement.script().is_some() {
+        let speed = job.reorg.max_write_speed;
+        parts.note((speed != 0).then(|| format!("max_write_speed={speed}")));
+    } else if job.is_reorg() {
         parts.add(
             Summary,
             match (job.adds_index(), job.reorg.use_cloud_storage) {

@@ -93,6 +93,7 @@ impl PeriodicService for Sweeper {
             let began = Instant::now();
             if began >= self.retention_due {
                 result = result.and(self.worker.release_retained(&mut self.short_since).await);
+                result = result.and(self.worker.expire_journals().await);
                 // The scan is rate-limited because it reads every dropped table that is retained for recovery,
                 // and thousands of tables can be dropped in a day.
                 self.retention_due = Instant::now() + began.elapsed() * RETENTION_PAUSE_FACTOR;

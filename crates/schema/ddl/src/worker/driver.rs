@@ -1,5 +1,6 @@
 //! Drives one job from its current stage until it moves to the history.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use ilmenite_alter::{DdlError, JobId};
@@ -14,6 +15,7 @@ use super::failure::StepFailures;
 use super::lock_attempts::WaitHistory;
 use super::outcome::{StepAction, StepError, StepResult};
 use super::{RunningJob, Worker};
+use crate::host::JobHost;
 use crate::job::{
     EventKind, Job, JobStage, JobState, JobType, Rollback, StageJump, history_key, job_key, source_key,
     storage_key,
@@ -159,6 +161,9 @@ impl Worker {
             JobStage::Numbering => self.watch_numbering(&mut next, term, interrupt).await?,
             JobStage::Backfill => self.watch_backfill(stored, &mut next, term, interrupt).await?,
             JobStage::Verify => self.watch_finish(stored, &mut next, term, interrupt).await?,
+            JobStage::Statements | JobStage::RollingBack if job.statement.script().is_some() => {
+                Box::pin(self.run_script(stored, &mut next, term, interrupt)).await?
+            }
             JobStage::Postponed => return Ok(DriverControl::End),
             JobStage::Finish => {
                 self.finish(stored, term).await?;
@@ -244,16 +249,17 @@ impl Worker {
         let Some(session) = &job.session_settings else {
             return Ok(());
         };
-        let Ok(host) = tokio::time::timeout(HOST_TIMEOUT, self.host.wait()).await else {
-            let (class, message) = (
-                ErrorClass::Transient,
-                "the node's SQL layer has not started".into(),
-            );
-            return Err(DdlError::Internal { class, message }.into());
-        };
-        job.statement = host.resolve(job, session, &self.catalog.view())?;
+        job.statement = self.host().await?.resolve(job, session, &self.catalog.view())?;
         job.kind = JobType::from_statement(&job.statement);
         Ok(())
+    }
+
+    pub(super) async fn host(&self) -> StepResult<&Arc<dyn JobHost>> {
+        let host = tokio::time::timeout(HOST_TIMEOUT, self.host.wait()).await;
+        Ok(host.map_err(|_| DdlError::Internal {
+            class: ErrorClass::Transient,
+            message: "the node's SQL layer has not started".into(),
+        })?)
     }
 
     /// Moves the job to the history, and removes its tasks, garbage collection holds and auxiliary rows.
@@ -281,6 +287,9 @@ impl Worker {
         }
         if job.statement.imports() {
             txn.delete(source_key(job.id), Check::None)?;
+        }
+        if job.statement.script().is_some() {
+            Box::pin(self.finish_script(&mut txn, &mut job)).await?;
         }
         match job.error.as_ref().filter(|_| job.state != JobState::Synced) {
             Some(error) => job.announce(&mut txn, EventKind::Failed, Some(error.to_string()))?,

@@ -45,6 +45,7 @@ pub(crate) async fn dry_run(
     let id = Meta::new(txn).alloc_global_ids(1).await?;
     let (statement, settings) = (request.statement.clone(), &request.settings);
     let mut job = Job::new(id, statement, String::new(), settings, txn.start_ts());
+    job.parent = settings.parent.map(|(run, _)| run.job);
     job.involve_related_tables(view);
     let mut step = Step::for_dry_run(txn, StepCatalog::with_view(view.clone(), &job), &mut job);
     let run = step.simulate().await?;

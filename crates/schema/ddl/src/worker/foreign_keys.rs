@@ -1,7 +1,7 @@
 //! Maintains the foreign key links between tables within one job step. A table and its related tables change
 //! in one transaction and one schema version, so no node ever sees only one side of a link.
 
-use ilmenite_alter::schema::{child_key_path, link_foreign_key, rename_constraints};
+use ilmenite_alter::schema::{AllowedDifferences, child_key_path, link_foreign_key, rename_constraints};
 use ilmenite_alter::{DdlError, DdlStatement, Result, TableName};
 use ilmenite_catalog::{
     ColumnInfo, ForeignKey, ForeignKeyBackReference, IndexInfo, Name, SchemaInfo, SchemaState, TableId,
@@ -109,13 +109,17 @@ impl Step<'_> {
         }
     }
 
-    /// Returns whether the job may give the two sides of an existing foreign key different collations.
-    fn may_convert(&self) -> bool {
-        self.job.loose_foreign_keys
-            && matches!(
-                self.job.statement,
-                DdlStatement::AlterTable { .. } | DdlStatement::ReplaceTable(_)
-            )
+    /// Returns the differences that the job may create between the two sides of a foreign key. `is_new` is whether
+    /// the job adds that key.
+    pub(super) fn allowed_differences(&self, is_new: bool) -> AllowedDifferences {
+        let (job, statement) = (&*self.job, &self.job.statement);
+        let alters = matches!(statement, DdlStatement::AlterTable { .. });
+        AllowedDifferences {
+            collations: job.loose_foreign_keys
+                && !is_new
+                && (alters || matches!(statement, DdlStatement::ReplaceTable(_))),
+            sizes_during: job.parent.filter(|_| alters),
+        }
     }
 
     /// Checks that the table's foreign key names are unique within the database.
@@ -141,10 +145,10 @@ impl Step<'_> {
                 // The table has just been given the name that one of its own unresolved foreign keys
                 // references.
                 let mut child = table.clone();
-                link_unresolved(&mut child, schema, table, self.may_convert())?;
+                link_unresolved(&mut child, schema, table, self.allowed_differences(false))?;
                 table.foreign_keys.own = child.foreign_keys.own;
             } else if let Some((child_schema, mut child)) = self.names.find_by_id(self.txn, id).await? {
-                link_unresolved(&mut child, schema, table, self.may_convert())?;
+                link_unresolved(&mut child, schema, table, self.allowed_differences(false))?;
                 self.names.update_table(self.txn, &child_schema, &child).await?;
             }
         }
@@ -312,8 +316,8 @@ impl Step<'_> {
             };
             let relative = relatives.iter_mut().find(|(_, t)| t.id == parent);
             let parent = relative.as_ref().map_or(&*table, |(_, parent)| parent);
-            let may_convert = self.may_convert() && !is_new(self.job, &key);
-            let linked_pair = link_foreign_key(table, &key, parent, may_convert)
+            let allowed = self.allowed_differences(is_new(self.job, &key));
+            let linked_pair = link_foreign_key(table, &key, parent, allowed)
                 .map_err(|e| name_needed_index(e, before, table));
             let (linked, back_reference) = linked_pair?;
             table.foreign_keys.own[at] = linked;
@@ -356,7 +360,7 @@ impl Step<'_> {
                 };
                 *name = column.ok_or_else(gone)?.name.clone();
             }
-            let (key, back_reference) = link_foreign_key(child, &key, table, self.may_convert())
+            let (key, back_reference) = link_foreign_key(child, &key, table, self.allowed_differences(false))
                 .map_err(|e| name_needed_index(e, before, table))?;
             child.foreign_keys.own[position] = key;
             table.foreign_keys.referred_by[at] = back_reference;
@@ -372,7 +376,7 @@ fn link_unresolved(
     child: &mut TableInfo,
     schema: &SchemaInfo,
     table: &mut TableInfo,
-    may_convert: bool,
+    allowed: AllowedDifferences,
 ) -> Result<()> {
     for at in 0..child.foreign_keys.own.len() {
         let key = &child.foreign_keys.own[at];
@@ -380,7 +384,7 @@ fn link_unresolved(
             && key.ref_schema.lower == schema.name.lower
             && key.ref_table.lower == table.name.lower
         {
-            let (linked, back_reference) = link_foreign_key(child, key, table, may_convert)?;
+            let (linked, back_reference) = link_foreign_key(child, key, table, allowed)?;
             child.foreign_keys.own[at] = linked;
             table.foreign_keys.referred_by.push(back_reference);
         }

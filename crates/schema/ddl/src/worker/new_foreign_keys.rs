@@ -63,7 +63,8 @@ impl Step<'_> {
                 .iter_mut()
                 .find(|(_, parent)| Some(parent.id) == parent_id);
             let parent = other.as_ref().map_or(&finished, |(_, parent)| parent);
-            let (key, back_reference) = link_foreign_key(&finished, &key, parent, false)?;
+            let (key, back_reference) =
+                link_foreign_key(&finished, &key, parent, self.allowed_differences(true))?;
             table.foreign_keys.own.push(key);
             let parent = other.map_or(&mut *table, |(_, parent)| parent);
             parent.foreign_keys.referred_by.push(back_reference);

@@ -116,6 +116,7 @@ impl StepAction {
             | JobStage::Numbering
             | JobStage::Backfill
             | JobStage::Verify
+            | JobStage::Statements
             | JobStage::Finish => StepAction::JobOnly,
         }
     }

@@ -112,20 +112,7 @@ impl<'a> Step<'a> {
                 name,
                 charset,
                 collate,
-            } => {
-                let old = self.require_schema(&name).await?;
-                let info = SchemaInfo {
-                    charset,
-                    collate,
-                    ..old.clone()
-                };
-                self.record_object(
-                    [old, info.clone()].map(|version| ObjectDefinition::Database(Box::new(version))),
-                );
-                self.job.schema_id = info.id;
-                self.names.update_schema(self.txn, &info).await?;
-                self.mark_done(SchemaState::Public);
-            }
+            } => self.alter_database(&name, charset, collate).await?,
             DdlStatement::DropDatabase { name, if_exists } => self.drop_database(&name, if_exists).await?,
             DdlStatement::CreateTable(create) => self.create_table(&create).await?,
             DdlStatement::CreateTableLike {
@@ -157,6 +144,7 @@ impl<'a> Step<'a> {
             | DdlStatement::DropSequences { .. }) => self.change_sequences(change).await?,
             DdlStatement::TruncateTable { table } => self.truncate_table(&table).await?,
             DdlStatement::ImportInto(import) => self.begin_import(&import).await?,
+            DdlStatement::Script(_) => self.begin_script().await?,
             DdlStatement::RecoverTable { table, job, to } => {
                 self.recover_table(table.as_ref(), job, to.as_ref()).await?
             }
@@ -180,6 +168,20 @@ impl<'a> Step<'a> {
             | DdlStatement::UnlockTables { .. }
             | DdlStatement::SetReadOnly { .. } => self.change_locks().await?,
         }
+        Ok(())
+    }
+
+    async fn alter_database(&mut self, name: &Name, charset: String, collate: String) -> Result<()> {
+        let old = self.require_schema(name).await?;
+        let info = SchemaInfo {
+            charset,
+            collate,
+            ..old.clone()
+        };
+        self.record_object([old, info.clone()].map(|version| ObjectDefinition::Database(Box::new(version))));
+        self.job.schema_id = info.id;
+        self.names.update_schema(self.txn, &info).await?;
+        self.mark_done(SchemaState::Public);
         Ok(())
     }
 
@@ -476,7 +478,13 @@ impl<'a> Step<'a> {
     /// Starts a rollback by moving the indexes that the statement added to delete-only. Added columns remain
     /// until the last rollback step.
     pub(super) async fn begin_rollback(&mut self) -> Result<()> {
-        if self.job.statement.imports() {
+        if let Some(script) = self.job.statement.script() {
+            // An undo only stops, and a later one continues its work.
+            let stop = StageJump::Finish(JobState::Cancelled);
+            self.job
+                .jump(if script.is_undo { stop } else { StageJump::RollBack });
+            return Ok(());
+        } else if self.job.statement.imports() {
             return self.roll_back_import().await;
         } else if self.job.statement.is_exchange() {
             return self.roll_back_exchange().await;

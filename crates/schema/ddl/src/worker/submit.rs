@@ -72,6 +72,9 @@ impl Worker {
         {
             return Ok(earlier);
         }
+        if let Some(earlier) = Box::pin(self.link_script(&mut txn, &mut job, request)).await? {
+            return Ok(earlier);
+        }
         txn.put(job_key(id), encode(&job)?, Check::None)?;
         job.announce(&mut txn, EventKind::Queued, None)?;
         if job.statement.may_build() && !settings.cloud_storage_uri.is_empty() {
@@ -90,7 +93,7 @@ impl Worker {
             Err(ilmenite_store::Error::PreconditionFailed { .. }) => Err(DdlError::Internal {
                 class: ErrorClass::Cancelled,
                 message:
-                    "the job was not submitted, because replication was stopped or moved to another node"
+                    "the job was not submitted, because its replication or parent job was stopped or moved to another node"
                         .into(),
             }),
             Err(ilmenite_store::Error::Undetermined(text)) => self.find_submitted(id, start_ts, text).await,

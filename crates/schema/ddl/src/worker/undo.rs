@@ -31,7 +31,7 @@ impl Step<'_> {
         let undone = undone.ok_or(DdlError::JobNotFound { id })?;
         let (view, job) = (self.names.view(), &mut *self.job);
         let target = job.undo_target.get_or_insert_with(|| UndoTarget::new(id));
-        let plan = undone.plan_undo(view, target, job.start_ts)?;
+        let mut plan = undone.plan_undo(view, target, job.start_ts)?;
         // The job was queued and authorized only for the tables that it named at submission.
         if !plan
             .statement
@@ -56,7 +56,20 @@ impl Step<'_> {
             let code = code::data_truncated;
             job.warnings.push(JobWarning { code, message });
         }
-        if let DdlStatement::AlterTable { actions, .. } = &plan.statement {
+        if let DdlStatement::AlterTable { actions, .. } = &mut plan.statement {
+            let is_too_small = |action: &AlterAction| {
+                matches!(action, AlterAction::ModifyColumn { column, .. }
+                    if column.field_type.flags.has(FieldFlags::AUTO_INCREMENT)
+                        && job.next_auto_id.is_some_and(|next| next > column.field_type.integer_range().1))
+            };
+            // A counter beyond the restored type would fail every insert, so it continues after the remaining rows.
+            if actions.iter().any(is_too_small)
+                && !actions
+                    .iter()
+                    .any(|it| matches!(it, AlterAction::AutoIncrement(_)))
+            {
+                actions.push(AlterAction::AutoIncrement(1));
+            }
             // Converting a foreign key's column back needs the setting that allowed its conversion. The
             // publish step then looks for orphans instead.
             let adds_key = actions

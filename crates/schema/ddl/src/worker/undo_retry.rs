@@ -48,6 +48,7 @@ impl Worker {
             submitted_by: job.submitted_by.clone(),
             by_administrator: job.by_administrator,
             origin: job.origin,
+            parent: job.parent,
             loose_foreign_keys: !target.checks_foreign_keys,
             truncates_fractions: job.truncates_fractions,
             announces: job.announces,

@@ -1,6 +1,7 @@
 //! Runs ADMIN PURGE DDL JOBS, which ends the undo windows of finished jobs.
 
 use ilmenite_alter::{DdlStatement, JobId, JobRequest, JobSettings};
+use ilmenite_base::ErrorClass;
 use ilmenite_error::{Error, Result};
 use ilmenite_infoschema::check_statement_privileges;
 use ilmenite_plan::Privilege;
@@ -40,8 +41,15 @@ async fn purge_job(ctx: &mut SessionContext, id: JobId) -> Result<()> {
     for statement in ddl.release_statements(id).await? {
         ctx.table_locks.check_ddl(&statement)?;
     }
+    let (steps, _) = ddl.steps_of(id).await?;
     // The window ends first, so that no undo finds only a part of the retained data.
     ddl.end_undo_window(id).await?;
+    for step in steps {
+        match ddl.prepare_purge(step.job).await {
+            Err(error) if error.class() == ErrorClass::User => {}
+            _ => Box::pin(purge_job(ctx, step.job)).await?,
+        }
+    }
     for _ in 0..RELEASE_ATTEMPTS {
         for statement in ddl.release_statements(id).await? {
             run_erasing_job(ctx, statement).await?;

@@ -2,13 +2,14 @@
 
 use std::cmp::Reverse;
 
-use ilmenite_alter::{DdlError, JobId, JobRequest};
+use ilmenite_alter::{DdlError, DdlStatement, JobId, JobRequest, ScriptRun};
 use ilmenite_error::{Error, Result};
 use ilmenite_infoschema::{check_job_control, check_statement_privileges};
 use ilmenite_session::SessionContext;
 use ilmenite_session::table_locks::renames_of;
 
 use crate::schema_change::{PreviewRow, Previewer, job_settings, submit, wait_for_end, warn_of_breakage};
+use crate::script_job::{reversal_requests, source_of};
 
 /// Undoes the jobs, and returns their outcomes in the order of `ids`. The newest job is undone first, because
 /// it may depend on the others. For the same reason, a failure leaves the older jobs alone.
@@ -38,8 +39,16 @@ pub(super) async fn undo_jobs(ctx: &mut SessionContext, ids: &[JobId]) -> Result
 /// Runs the undo of job `id`, and waits for its further attempts if it has any.
 async fn undo_job(ctx: &mut SessionContext, id: JobId) -> Result<()> {
     let mut settings = job_settings(ctx)?;
-    let statement = ctx.engine.ddl.prepare_undo(id, &mut settings).await?;
+    let mut statement = ctx.engine.ddl.prepare_undo(id, &mut settings).await?;
     check_statement_privileges(ctx, &statement)?;
+    if let DdlStatement::Script(script) = &mut statement {
+        ctx.table_locks.check_none()?;
+        script.source = source_of(ctx, b"")?;
+        // An undo that is sure to stop halfway does not begin.
+        let (warnings, mut previewer) = (ctx.warnings.clone(), Previewer::begin(ctx).await?);
+        Box::pin(preview_steps(ctx, &mut previewer, id)).await?;
+        ctx.warnings = warnings;
+    }
     ctx.table_locks.check_ddl(&statement)?;
     let renames = renames_of(&statement);
     let request = JobRequest {
@@ -70,6 +79,12 @@ pub(crate) async fn preview_undo(ctx: &mut SessionContext, ids: &[JobId]) -> Res
             .prepare_simulated_undo(id, &view, &mut settings)
             .await?;
         check_statement_privileges(ctx, &statement)?;
+        if statement.script().is_some() {
+            let info = "changed rows get their old values, unless they have been written since";
+            rows.push(PreviewRow::new("restore rows", "online", info));
+            rows.extend(preview_steps(ctx, &mut previewer, id).await?);
+            continue;
+        }
         let request = JobRequest {
             statement,
             query: String::new(),
@@ -78,5 +93,41 @@ pub(crate) async fn preview_undo(ctx: &mut SessionContext, ids: &[JobId]) -> Res
         rows.extend(previewer.apply_request(ctx, &request, false).await?);
     }
     warn_of_breakage(ctx, &rows);
+    Ok(rows)
+}
+
+/// Returns the EXPLAIN rows for reversing the jobs that the file of job `id` has submitted.
+async fn preview_steps(
+    ctx: &mut SessionContext,
+    previewer: &mut Previewer,
+    id: JobId,
+) -> Result<Vec<PreviewRow>> {
+    let (ddl, mut rows) = (ctx.engine.ddl.clone(), Vec::new());
+    let (steps, mut reversed) = ddl.steps_of(id).await?;
+    for step in steps.iter().rev() {
+        let job = ddl
+            .job_details(step.job)
+            .await?
+            .ok_or(DdlError::JobNotFound { id: step.job })?;
+        let Some(requests) = reversal_requests(
+            ctx,
+            ScriptRun::PREVIEW,
+            step,
+            &job,
+            &previewer.simulation.schema(),
+        )
+        .await?
+        else {
+            rows.push(PreviewRow::new(
+                format!("job {}", job.id),
+                "is final",
+                "it remains in effect",
+            ));
+            continue;
+        };
+        for request in requests.iter().skip(std::mem::take(&mut reversed)) {
+            rows.extend(previewer.apply_request(ctx, request, false).await?);
+        }
+    }
     Ok(rows)
 }

@@ -2,7 +2,8 @@
 //!
 //! These objects resolve names only when they run, so the change itself succeeds. A view is reported if it
 //! can no longer be planned. A program is reported if it names a table or routine that the change removes, or
-//! names both a table and a column that the change removes from it. Dynamic SQL is not examined.
+//! names both a table and a column that the change removes from it, or has an INSERT that no longer supplies a
+//! table's columns. Dynamic SQL is not examined.
 
 use std::sync::Arc;
 
@@ -17,6 +18,7 @@ use ilmenite_session::simulation::{changed_tables, dropped_routines, missing_col
 use ilmenite_session::{SessionContext, stored_lex_mode};
 
 use super::preview::{BrokenObject, FindingKind, PreviewRow};
+use super::program_inserts::broken_insert;
 
 /// A name that no longer resolves after the change.
 enum RemovedName {
@@ -80,7 +82,13 @@ pub(super) async fn broken_objects(
             let info = match dependent.first_used(&removed) {
                 Some(used) => format!("warning: it uses {used}, which the change removes or renames"),
                 None if dependent.view.is_some() => "warning: its query is no longer valid".to_owned(),
-                None => continue,
+                None => {
+                    let mode = SqlMode(dependent.sql_mode);
+                    match broken_insert(&dependent.definition, mode, database, [before, after]) {
+                        Some(error) => format!("warning: its INSERT would fail: {}", error.message),
+                        None => continue,
+                    }
+                }
             };
             if !dependent.is_visible {
                 object = format!("a {} that you have no privileges on", dependent.kind);

@@ -44,6 +44,7 @@ impl ImpactFinder {
                 &recorded.statements[at],
                 matches!(effect, StatementEffect::Fails(_)),
             );
+            let fails = fails && !statement.is_one_time_write();
             if !statement.is_visible {
                 hidden.extend(fails.then_some(at));
                 continue;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use futures::future::BoxFuture;
 use ilmenite_alter::DdlStatement;
 use ilmenite_catalog::{ColumnId, SchemaView, TableRef};
-use ilmenite_ddl::{Job, JobHost};
+use ilmenite_ddl::{Job, JobHost, ScriptTask};
 use ilmenite_session::NodeServices;
 use ilmenite_session::auto_analyze::analyze_columns;
 use tokio_util::sync::CancellationToken;
@@ -22,6 +22,11 @@ impl SqlHost {
 impl JobHost for SqlHost {
     fn resolve(&self, job: &Job, session: &str, view: &SchemaView) -> ilmenite_alter::Result<DdlStatement> {
         super::deferred::resolve(job, session, view)
+    }
+
+    fn run_script(&self, task: ScriptTask) -> BoxFuture<'static, ilmenite_alter::Result<()>> {
+        let services = self.0.clone();
+        Box::pin(async move { Ok(crate::script_job::run(services, task).await?) })
     }
 
     fn kill<'a>(

@@ -2,9 +2,11 @@
 //! the jobs and transactions that would currently block it.
 
 use futures::TryFutureExt;
-use ilmenite_alter::{AlterAction as Action, DdlStatement, JobRequest, JobSettings};
+use ilmenite_alter::{AlterAction as Action, DdlStatement, JobRequest, JobSettings, ScriptRun, StepRole};
 use ilmenite_catalog::{IndexInfo, LockMode, SchemaState, SchemaView, TableId, TableInfo};
-use ilmenite_ddl::{BuildEstimate, ChangeWorkKind, DataLoss, DdlPreview, RowCountSource, Simulation};
+use ilmenite_ddl::{
+    BuildEstimate, ChangeWorkKind, DataLoss, DdlPreview, Reversal, RowCountSource, Simulation,
+};
 use ilmenite_error::{Result, WarningLevel, code};
 use ilmenite_parser::Ddl;
 use ilmenite_plan::Privilege;
@@ -29,6 +31,7 @@ pub(crate) enum FindingKind {
     Blocking,
     Breaks,
     Unchecked,
+    Irreversible,
 }
 
 /// Identifies the object that a row reports as broken, so that a later repair can be recognized.
@@ -91,6 +94,11 @@ impl PreviewRow {
         PreviewRow::new("data loss", "destructive", info)
     }
 
+    pub(crate) fn irreversible() -> PreviewRow {
+        let info = "the statement would remain in effect if the file were rolled back or undone";
+        PreviewRow::new("rollback", "is incomplete", info).found(FindingKind::Irreversible)
+    }
+
     fn of_loss(loss: &DataLoss, undo_hours: u64) -> PreviewRow {
         let undo = match loss.undo {
             Some(statement) => format!("{statement} can undo it for {undo_hours} h"),
@@ -127,6 +135,8 @@ pub(crate) fn warn_of_breakage(ctx: &mut SessionContext, rows: &[PreviewRow]) {
 pub(crate) struct Previewer {
     pub simulation: Simulation,
     pub impact: ImpactFinder,
+    /// Whether the changes belong to a file, whose rollback must be able to reverse them.
+    pub is_of_file: bool,
 }
 
 impl Previewer {
@@ -137,6 +147,7 @@ impl Previewer {
                 .until_stopped(ctx.engine.ddl.simulate().err_into())
                 .await?,
             impact: ImpactFinder::default(),
+            is_of_file: false,
         })
     }
 
@@ -172,7 +183,12 @@ impl Previewer {
         ddl: &Ddl,
         statement: DdlStatement,
     ) -> Result<Vec<PreviewRow>> {
-        let settings = job_settings(ctx)?;
+        let settings = JobSettings {
+            parent: self
+                .is_of_file
+                .then_some((ScriptRun::PREVIEW, StepRole::Statement)),
+            ..job_settings(ctx)?
+        };
         let request = JobRequest {
             query: String::new(),
             settings,
@@ -234,6 +250,12 @@ impl Previewer {
         // An ALTER TABLE whose clauses are all ignored runs without a job.
         if !matches!(&request.statement, DdlStatement::AlterTable { actions, .. } if actions.is_empty()) {
             rows.extend(control_rows(&preview, &request.settings));
+            let is_reversible = match Reversal::new(&before, &request.statement, 0, undo_hours > 0) {
+                Reversal::Statements(_) => true,
+                Reversal::Undo => preview.can_be_undone || preview.schema_versions == 0,
+                Reversal::Impossible => false,
+            };
+            rows.extend((self.is_of_file && !is_reversible).then(PreviewRow::irreversible));
         }
         Ok(rows)
     }

@@ -2,7 +2,8 @@
 
 use ilmenite_alter::schema::build_table;
 use ilmenite_alter::{
-    AlterAction as Action, DdlError, DdlStatement, ForcePolicy, JobId, JobRequest, JobSettings, VerifyLevel,
+    AlterAction as Action, DdlError, DdlStatement, ForcePolicy, JobId, JobRequest, JobSettings, StepRole,
+    VerifyLevel,
 };
 use ilmenite_catalog::{ColumnInfo, TableInfo};
 use ilmenite_error::{Error, Result, WarningLevel};
@@ -82,7 +83,11 @@ pub(crate) async fn run(
     if asks_for_instant(ddl) {
         check_instant(&mut ctx.engine.ddl.simulate().await?, &request, &mut ctx.warnings).await?;
     }
-    for preceding in conversion.into_iter().chain(preceding_sort(&request)) {
+    for mut preceding in conversion.into_iter().chain(preceding_sort(&request)) {
+        preceding.settings.parent = request
+            .settings
+            .parent
+            .map(|(run, _)| (run, StepRole::Preliminary));
         Box::pin(run_request(ctx, preceding)).await?;
     }
     if can_run_async(&request.statement)
@@ -274,6 +279,11 @@ pub(crate) fn job_settings(ctx: &SessionContext) -> Result<JobSettings> {
         origin: ctx.job_origin,
         session_settings: None,
         undoes: None,
+        parent: ctx
+            .txn
+            .recorder
+            .as_ref()
+            .map(|recorder| (recorder.journal.run, StepRole::Statement)),
     })
 }
 
@@ -316,10 +326,11 @@ pub(crate) async fn wait_for_end(ctx: &mut SessionContext, id: JobId, locks: boo
     let ddl = ctx.engine.ddl.clone();
     let following = Box::pin(follow(&ddl, id, &ctx.statement));
     let waited = beside(ddl.wait(id, &ctx.statement.cancel), following).await;
+    // The session of a file is also killed when its job pauses or moves, and only the file's rollback cancels a step.
+    let is_cancelled =
+        || ctx.statement.stop_reason() == Some(StopReason::Killed) && ctx.txn.recorder.is_none();
     let outcome = match waited {
-        Err(DdlError::Detached { .. })
-            if locks || ctx.statement.stop_reason() == Some(StopReason::Killed) =>
-        {
+        Err(DdlError::Detached { .. }) if locks || is_cancelled() => {
             for (_, result) in ddl.cancel(&[id]).await {
                 match result {
                     // If it is too late to cancel, the job will finish shortly anyway.
@@ -343,7 +354,7 @@ pub(crate) async fn wait_for_end(ctx: &mut SessionContext, id: JobId, locks: boo
     let outcome = outcome?;
     for warning in outcome.warnings {
         let level = match warning.code {
-            _ if outcome.is_undo => WarningLevel::Warning,
+            _ if outcome.has_warnings => WarningLevel::Warning,
             ilmenite_error::code::cannot_undo_job
             | ilmenite_error::code::check_on_foreign_key_action
             | ilmenite_error::code::spatial_index_unused

@@ -23,6 +23,7 @@ use super::bulk_copy::{BulkCopy, creates_by_import, may_copy};
 use super::script::explain_script;
 use crate::admin::preview_undo;
 use crate::schema_change::{PreviewRow, preview};
+use crate::script_job::preview_backfill;
 
 /// The EXPLAIN note for statements that the `bulk_copy` module attempts as a bulk import.
 const TRIED: &str = "tried as an import";
@@ -49,6 +50,10 @@ pub(crate) async fn explain(
             result
         }
         ExplainTarget::Ddl(ddl) if !explain.analyze => of_change(ctx, ddl)
+            .await
+            .and_then(|rows| changes_shown(rows, explain.format)),
+        ExplainTarget::Batch(batch) if !explain.analyze => preview_backfill(ctx, batch)
+            .boxed()
             .await
             .and_then(|rows| changes_shown(rows, explain.format)),
         ExplainTarget::Undo(ids) if !explain.analyze => preview_undo(ctx, ids)

@@ -305,6 +305,10 @@ pub(crate) async fn why_no_import(
             "the statement does not run in its own autocommit transaction, or is SERIALIZABLE",
         ),
         (ctx.table_locks.hold(), "the session has locked tables"),
+        (
+            ctx.txn.recorder.is_some() && !is_new(table),
+            "a migration file could not undo it",
+        ),
         (names_view(ctx, load)?, "the target is a view"),
         (
             insert_fires_triggers(table, load.on_duplicate == OnDuplicate::Replace),

@@ -25,7 +25,9 @@ pub(crate) fn check_preparable(statements: &Statements) -> Result<()> {
             }
             _ => Ok(()),
         },
-        Statement::Export(_) if statements[0].params > 0 => Err(Error::unsupported_in_prepare()),
+        Statement::Batch(_) | Statement::Export(_) if statements[0].params > 0 => {
+            Err(Error::unsupported_in_prepare())
+        }
         _ => Ok(()),
     }
 }

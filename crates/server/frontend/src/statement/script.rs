@@ -4,7 +4,8 @@
 //! 2. `simulator` applies each statement to a copy of the session and of the schema.
 //! 3. The objects that a statement breaks are checked again at the end, because a later one may repair them.
 
-mod reader;
+pub(crate) mod reader;
+mod simple_dml;
 mod simulator;
 
 use std::sync::Arc;
@@ -96,10 +97,7 @@ pub(super) async fn explain_script(
                 Err(error) if has_problems => (validated, Some(error)),
                 // An unavailable store says nothing about the statement.
                 Err(error) if error.class() == ErrorClass::Transient => return Err(error),
-                Err(error) => {
-                    let row = PreviewRow::new(format!("error {}", error.code), "invalid", &*error.message);
-                    (vec![row.found(FindingKind::Invalid)], Some(error))
-                }
+                Err(error) => (vec![invalid_row(&error)], Some(error)),
             };
             let warnings = simulator.ctx.warnings.kept().iter();
             let report = StatementReport {
@@ -114,6 +112,10 @@ pub(super) async fn explain_script(
             };
             held.grow(REPORT_COPIES * report.to_json().to_string().len() as u64)?;
             reports.push(report);
+        }
+        if let Some(last) = reports.last_mut() {
+            last.plan
+                .extend(simulator.end_file().err().as_ref().map(invalid_row));
         }
     }
     let last = simulator.ctx.schema();
@@ -135,6 +137,10 @@ pub(super) async fn explain_script(
         vec![text_column("EXPLAIN")],
         vec![vec![Datum::text(report.to_string())]],
     ))
+}
+
+fn invalid_row(error: &Error) -> PreviewRow {
+    PreviewRow::new(format!("error {}", error.code), "invalid", &*error.message).found(FindingKind::Invalid)
 }
 
 /// Returns a row for each problem, followed by its examples, or one row if a validation found no problem.

@@ -96,6 +96,14 @@ async fn script_preview_reports_findings_by_line() {
     let s = &mut node.session();
     ok(s, "CREATE TABLE t (id INT PRIMARY KEY, a INT, b INT)").await;
     ok(s, "CREATE VIEW v AS SELECT a FROM t").await;
+    ok(s, "CREATE TABLE log (a INT)").await;
+    ok(s, "CREATE TABLE whole (a INT)").await;
+    ok(
+        s,
+        "CREATE TRIGGER logs AFTER INSERT ON whole FOR EACH ROW INSERT INTO log (a) VALUES (NEW.a)",
+    )
+    .await;
+    ok(s, "CREATE PROCEDURE adds(n INT) INSERT INTO whole VALUES (n)").await;
     let rename = "ALTER TABLE t RENAME COLUMN a TO z;\n";
     for (rest, expected) in [
         ("", "1:breaks"),
@@ -131,6 +139,25 @@ async fn script_preview_reports_findings_by_line() {
             "SET sql_mode = 'NO_BACKSLASH_ESCAPES,ANSI_QUOTES'; DO '\\';\nDROP TABLE \"u\"",
             "2:1051",
         ),
+        (
+            "CREATE TABLE n (a INT, b INT); ALTER TABLE n DROP a;\nDROP TABLE n",
+            "1:destructive",
+        ),
+        (
+            "CREATE TABLE n (a INT);\nDROP TABLE n, log",
+            "2:destructive 2:destructive 2:breaks 2:blocking 2:blocking",
+        ),
+        (
+            "INSERT INTO t (a) SELECT a FROM t;\nINSERT INTO t (a) VALUES (1)",
+            "2:1364",
+        ),
+        ("ALTER TABLE log ADD who INT", ""),
+        ("ALTER TABLE log ADD who INT NOT NULL", "1:breaks"),
+        (
+            "ALTER TABLE log ADD who INT NOT NULL; ALTER TABLE log ALTER who SET DEFAULT 0",
+            "",
+        ),
+        ("ALTER TABLE whole ADD b INT", "1:breaks"),
         (conditional, "4:destructive 5:unchecked"),
         (program, "3:unchecked"),
     ] {
@@ -159,7 +186,7 @@ async fn script_preview_has_no_side_effects() {
     let script = "SET @a = f(); SET @b = NEXTVAL(q); SET @c = GET_LOCK('l', 0); SET @d = 1; DO f();
         SELECT f() INTO @e; INSERT INTO t VALUES (NEXTVAL(q)); EXPLAIN ANALYZE INSERT INTO t VALUES (1);
         SET GLOBAL max_connections = 7; CREATE USER u IDENTIFIED BY 'hidden'; CREATE TABLE u SELECT f()";
-    assert_eq!(findings(s, script).await, "");
+    assert_eq!(findings(s, script).await, "3:irreversible 3:irreversible");
     assert!(!report(s, script).await.to_string().contains("hidden"));
     let state = "SELECT COUNT(*), NEXTVAL(q), IS_FREE_LOCK('l'), @d, @@global.max_connections = 7 FROM t";
     assert_eq!(rows(s, state).await, ["0|1|1|NULL|0"]);

@@ -214,7 +214,7 @@ async fn explain_reports_the_objects_that_a_change_would_break() {
         ("RENAME TABLE t TO x", &users_of_t),
         (
             "RENAME TABLE t TO x, log TO t, x TO log",
-            &["procedure d.p", "function test.f"],
+            &["procedure d.p", "trigger test.r", "function test.f"],
         ),
         ("DROP TABLE t, log", &users_of_t),
         ("DROP DATABASE test", &["procedure d.p"]),

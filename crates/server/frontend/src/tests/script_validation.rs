@@ -91,6 +91,34 @@ async fn values_and_keys_are_checked_as_earlier_statements_leave_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn simple_updates_and_deletes_change_the_validated_rows() {
+    for key in ["id INT PRIMARY KEY", "id INT", "id CHAR(2) PRIMARY KEY"] {
+        let setup = format!(
+            "CREATE TABLE t ({key}, a INT, d DECIMAL(6,2), g INT AS (a + 1), CONSTRAINT low CHECK (a < 500));
+            INSERT INTO t (id, a, d) VALUES (1, 1, 1.5), (2, 2, NULL), (3, 2, 3)"
+        );
+        let script = "
+            0 ALTER TABLE t ADD c BIGINT, ADD u CHAR(36), ADD at TIMESTAMP, ADD k INT DEFAULT 4
+            0 UPDATE t SET c = d * 100, u = UUID(), at = NOW()
+            1138 ALTER TABLE t MODIFY c BIGINT NOT NULL
+            0 UPDATE t AS x SET x.c = k, k = c + g WHERE c IS NULL
+            0 ALTER TABLE t MODIFY c BIGINT NOT NULL, MODIFY at TIMESTAMP NOT NULL, ADD UNIQUE (u)
+            3819 ALTER TABLE t ADD CONSTRAINT seven CHECK (k <> 7)
+            1048 UPDATE t SET c = d
+            3819 UPDATE t SET a = c * 2
+            1062 ALTER TABLE t ADD UNIQUE (g)
+            0 DELETE FROM t WHERE id = 3
+            0 ALTER TABLE t ADD UNIQUE (g)
+            1062 UPDATE t SET a = 9
+            0 UPDATE t SET k = 0
+            1062 ALTER TABLE t ADD UNIQUE (k)
+            0 UPDATE t SET k = NULL
+            1138 ALTER TABLE t MODIFY k INT NOT NULL";
+        assert_predicted(&setup, script).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn foreign_keys_see_stored_changed_and_new_parents() {
     let setup = "CREATE TABLE p (id INT PRIMARY KEY, d DECIMAL(4,1)); INSERT INTO p VALUES (1, 4.9), (2, 7);
         CREATE TABLE c (id INT PRIMARY KEY, a INT, b INT); INSERT INTO c VALUES (1, 1, 5), (2, NULL, 7)";
@@ -162,7 +190,7 @@ async fn examples_name_the_stored_rows_and_require_select_on_their_table() {
         json!([{"values": "x", "rows": ["test.t(k='b')"], "more_rows": 0}])
     );
 
-    let report = validate(s, "UPDATE t SET v = 1; ALTER TABLE t MODIFY v INT").await;
+    let report = validate(s, "UPDATE t SET v = @v; ALTER TABLE t MODIFY v INT").await;
     assert!(
         report[1]["warnings"]
             .to_string()

@@ -36,10 +36,11 @@ pub(crate) async fn run<'a>(cx: &mut DmlContext<'a>, plan: &'a DeletePlan) -> Re
     for at in (0..plan.targets.len()).filter(|at| *at != first) {
         later.push((at, Target::among(cx, &plan.targets, at)?, RowQueue::new(cx.env())));
     }
+    let env = cx.env();
     // A row is deleted once, under whichever alias of its table.
     let mut unseen = |row: &Row, at: usize| -> Result<Option<StoredRow>> {
         Ok(match StoredRow::of_input(row, &plan.targets[at])? {
-            Some(found) if seen.is_new(0, &found.key)? => Some(found),
+            Some(found) if env.is_in_batch(&found.key) && seen.is_new(0, &found.key)? => Some(found),
             _ => None,
         })
     };

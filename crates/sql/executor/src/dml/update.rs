@@ -43,7 +43,9 @@ pub(crate) async fn run<'a>(cx: &mut DmlContext<'a>, plan: &'a UpdatePlan) -> Re
                 for (at, updater) in updaters.iter_mut().enumerate() {
                     // A target row that is joined to several rows is updated only once.
                     let found = match StoredRow::of_input(&row, &plan.targets[at])? {
-                        Some(found) if seen.is_new(at, &found.key)? => found,
+                        Some(found) if cx.env().is_in_batch(&found.key) && seen.is_new(at, &found.key)? => {
+                            found
+                        }
                         _ => continue,
                     };
                     // The assignments of each target start from the values that were read.

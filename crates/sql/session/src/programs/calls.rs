@@ -17,6 +17,7 @@ use ilmenite_executor::{
 };
 use ilmenite_expr::{EvalContext, FunctionFuture, StoredFunctionCall, StoredFunctions};
 use ilmenite_plan::VirtualTable;
+use ilmenite_store::KeyRange;
 use ilmenite_types::{Collation, Datum};
 use parking_lot::Mutex;
 use tokio::sync::oneshot::{self, Sender};
@@ -41,6 +42,7 @@ pub(crate) struct ProgramCalls {
     engine: Arc<NodeServices>,
     statement: Arc<StatementContext>,
     settings: Settings,
+    batch_keys: Option<KeyRange>,
     pins: SharedPins,
     transaction: Arc<SharedTransaction>,
     /// The tables that the statement reads or writes.
@@ -59,6 +61,7 @@ impl ProgramCalls {
             engine: ctx.engine.clone(),
             statement: ctx.statement.clone(),
             settings: ctx.statement_env().settings,
+            batch_keys: ctx.txn.batch_keys().cloned(),
             pins: ctx.txn.shared_pins(),
             transaction,
             tables,
@@ -76,6 +79,7 @@ impl ProgramCalls {
             spill_dir: &self.engine.spill_dir,
             statement: &self.statement,
             settings: self.settings,
+            batch_keys: self.batch_keys.as_ref(),
         }
     }
 

@@ -179,6 +179,19 @@ impl RecordedStatements {
 }
 
 impl RecordedStatement {
+    /// Returns whether the statement looks like a part of an earlier migration. It has run once, and writes rows that
+    /// no value from a client selects or supplies.
+    pub fn is_one_time_write(&self) -> bool {
+        let text = &self.sample.digest_text;
+        let filter = text.split_once(" where ").map_or("", |(_, filter)| filter);
+        let is_bulk_write = match text.split(' ').next() {
+            Some("update" | "delete") => true,
+            Some("insert" | "replace") => text.contains(" select ") && text.contains(" from "),
+            _ => false,
+        };
+        self.executions == 1 && is_bulk_write && !filter.contains(['?', '('])
+    }
+
     /// Returns whether `name` occurs in the normalized text, whose tokens are separated by spaces.
     fn mentions(&self, name: &str) -> bool {
         let text = &self.sample.digest_text;

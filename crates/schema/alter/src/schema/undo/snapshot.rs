@@ -165,17 +165,7 @@ impl ForeignKeyDefinition {
             .filter(|id| *id != table.id)
             .and_then(|id| view.table_by_id(id));
         ForeignKeyDefinition {
-            spec: ForeignKeySpec {
-                name: Some(key.name.clone()),
-                index_name: None,
-                keys_before: 0,
-                columns: key.columns.clone(),
-                ref_schema: key.ref_schema.clone(),
-                ref_table: key.ref_table.clone(),
-                ref_columns: key.ref_columns.clone(),
-                on_delete: key.on_delete,
-                on_update: key.on_update,
-            },
+            spec: key.into(),
             references_own_table: parent == Some(table.id),
             parent: other.and_then(|other| {
                 let columns = key

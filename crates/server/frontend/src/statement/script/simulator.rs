@@ -1,11 +1,14 @@
 //! Applies the statements of a script to a copy of the session and of the schema.
 //!
 //! Schema changes are simulated, and statements that affect only the session run in its copy. Queries and DML
-//! are planned. Nothing else runs.
+//! are planned, and a validation also simulates simple UPDATEs and DELETEs. Nothing else runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures::TryFutureExt;
+use ilmenite_alter::ScriptRun;
+use ilmenite_alter::schema::check_equal_sizes;
 use ilmenite_catalog::{Name, TableId};
 use ilmenite_ddl::ValidationOutcome;
 use ilmenite_error::{Error, Result, WarningLevel, code};
@@ -13,12 +16,14 @@ use ilmenite_parser::{
     Admin, Ddl, ParsedStatement, PrepareSource, SetItem, SetScope, Statement, Statements, TableName,
     source_tokens, sql,
 };
-use ilmenite_plan::{PlannedStatementKind, Privilege};
+use ilmenite_plan::{InsertSource, PlannedStatementKind, Privilege};
 use ilmenite_session::SessionContext;
 use ilmenite_session::simulation::{HypotheticalPlanner, changed_tables, check_written_constants};
 use ilmenite_session::statement::run_query_into;
 
-use crate::schema_change::{FindingKind, PreviewRow, Previewer, nothing_to_drop};
+use super::simple_dml::simple_dml;
+use crate::schema_change::{FindingKind, PreviewRow, Previewer, job_settings, nothing_to_drop};
+use crate::script_job::{has_lasting_effect, preview_backfill, rekeying_cascade};
 use crate::set::run_set;
 use crate::statement::preparable::check_preparable;
 
@@ -33,6 +38,10 @@ pub(super) struct ScriptSimulator {
     written: BTreeSet<TableId>,
     /// The tables whose rows earlier schema changes would have copied to other keys.
     copied: BTreeSet<TableId>,
+    /// The tables and partitions that the present file creates, which no application uses yet.
+    created: BTreeSet<TableId>,
+    /// Whether an earlier file has already been reported for a foreign key whose sides differ.
+    has_unequal_sizes: bool,
 }
 
 fn not_run(change: &str, info: &str) -> PreviewRow {
@@ -54,6 +63,7 @@ fn unseen_writes(table: &Name) -> String {
 impl ScriptSimulator {
     pub(super) async fn begin(session: &SessionContext, validates: bool) -> Result<ScriptSimulator> {
         let mut previewer = Previewer::begin(session).await?;
+        previewer.is_of_file = true;
         if validates {
             // The report shows values, so the privileges for the change itself are not enough.
             let privileges = session.privileges.clone();
@@ -76,6 +86,8 @@ impl ScriptSimulator {
             unknown_variables: BTreeSet::new(),
             written: BTreeSet::new(),
             copied: BTreeSet::new(),
+            created: BTreeSet::new(),
+            has_unequal_sizes: false,
         })
     }
 
@@ -97,6 +109,16 @@ impl ScriptSimulator {
                 Err(Error::wrong_arguments("EXECUTE"))
             }
             Some(Some(prepared)) => self.dispatch(&prepared[0]).await,
+        }
+    }
+
+    /// Returns the error with which the job of a file would fail after its last statement.
+    pub(super) fn end_file(&mut self) -> Result<()> {
+        self.created.clear();
+        let result = check_equal_sizes(&self.ctx.schema(), ScriptRun::PREVIEW.job);
+        match std::mem::replace(&mut self.has_unequal_sizes, result.is_err()) {
+            true => Ok(()),
+            false => result,
         }
     }
 
@@ -127,6 +149,10 @@ impl ScriptSimulator {
                     self.unknown_variables.extend(self.variables_in(parsed));
                 }
                 return self.plan(query, parsed.params > 0).await;
+            }
+            Statement::Batch(batch) => {
+                self.plan(&batch.statement, false).await?;
+                return Box::pin(preview_backfill(&mut self.ctx, batch)).await;
             }
             Statement::Use(database) => self.ctx.use_database(database).map(|()| applied("use"))?,
             Statement::Set(items) => Box::pin(self.set(parsed, items)).await?,
@@ -164,6 +190,7 @@ impl ScriptSimulator {
                 | Admin::CompleteJobs(_)
                 | Admin::CancelJobs(_)
                 | Admin::Migration(_)
+                | Admin::File { .. }
                 | Admin::Switchover
                 | Admin::FinalizeUpgrade
                 | Admin::Unsupported(_),
@@ -179,7 +206,11 @@ impl ScriptSimulator {
                 "only its syntax is checked; it does not change the schema",
             ),
         };
-        Ok(vec![row])
+        let is_lasting =
+            has_lasting_effect(&parsed.statement) || matches!(parsed.statement, Statement::ImportInto(_));
+        Ok(Vec::from_iter(
+            [row].into_iter().chain(is_lasting.then(PreviewRow::irreversible)),
+        ))
     }
 
     async fn change_schema(&mut self, ddl: &Ddl) -> Result<Vec<PreviewRow>> {
@@ -192,11 +223,39 @@ impl ScriptSimulator {
         let result = self.previewer.apply(ctx, ddl).await;
         let after = self.previewer.simulation.schema();
         ctx.simulated_schema = Some(after.clone());
-        let rows = result?;
+        let mut rows = result?;
+        let changed = changed_tables(&before, &after);
+        let is_resized = |view| check_equal_sizes(view, ScriptRun::PREVIEW.job).is_err();
+        if is_resized(&after) && !is_resized(&before) {
+            let info =
+                "its columns have different types until a later statement; only `ilmenite apply` allows that";
+            rows.push(PreviewRow::new("foreign key", "stays enforced", info));
+        }
+        let mut changed_ids = changed.iter().flat_map(|(_, table)| table.physical_ids());
+        if matches!(ddl, Ddl::CreateTable(_)) {
+            let new = changed_tables(&after, &before)
+                .into_iter()
+                .map(|(_, table)| table);
+            let new = new.filter(|table| before.table_by_id(table.id).is_none());
+            self.created.extend(new.flat_map(|table| table.physical_ids()));
+        } else if !matches!(ddl, Ddl::DropDatabase { .. })
+            && !changed.is_empty()
+            && changed_ids.all(|id| self.created.contains(&id))
+        {
+            // A table that remains may hold the only copy of rows that the file has moved into it.
+            let is_dropped = changed
+                .iter()
+                .all(|(_, table)| after.table_by_lineage(table.first_id()).is_none());
+            for row in &mut rows {
+                row.finding.take_if(|kind| {
+                    *kind == FindingKind::Blocking || (is_dropped && *kind == FindingKind::Destructive)
+                });
+            }
+        }
         ctx.database
             .take_if(|name| before.schema(name).is_some() && after.schema(name).is_none());
         let counts_rows = rows.iter().any(|row| row.rows.is_some());
-        for (database, old) in changed_tables(&before, &after) {
+        for (database, old) in changed {
             let name = &old.name;
             let mut note = |message: String| ctx.warnings.push(WarningLevel::Note, code::unknown, message);
             if counts_rows && self.written.contains(&old.id) {
@@ -227,7 +286,15 @@ impl ScriptSimulator {
             .await?
             .plan()
             .await?;
-        check_written_constants(&self.ctx, &planned)?;
+        if let Err(error) = check_written_constants(&self.ctx, &planned) {
+            match &planned.kind {
+                PlannedStatementKind::Insert(plan) if !matches!(plan.source, InsertSource::Values(..)) => {
+                    let message = format!("The statement fails if it selects a row: {}", error.message);
+                    self.ctx.warnings.push(WarningLevel::Note, error.code, message);
+                }
+                _ => return Err(error),
+            }
+        }
         let (change, targets) = match &planned.kind {
             PlannedStatementKind::Query { .. } => ("select", Vec::new()),
             PlannedStatementKind::Insert(plan) => ("insert", vec![&plan.table]),
@@ -238,17 +305,33 @@ impl ScriptSimulator {
                 ("delete", plan.targets.iter().map(|it| &it.table).collect())
             }
         };
-        self.written.extend(targets.iter().map(|table| table.info.id));
-        let mut rows = vec![not_run(
-            change,
-            "it is only planned, so errors that depend on the rows are not found",
-        )];
+        let mut info = "it is only planned, so errors that depend on the rows are not found";
+        let mut unseen = Vec::from_iter(targets.iter().map(|table| table.info.id));
+        if let Some((table, dml)) = simple_dml(&self.ctx, query, &planned)?.filter(|_| !has_params) {
+            let settings = job_settings(&self.ctx)?;
+            let simulated = self.previewer.simulation.apply_dml(&table, dml, &settings);
+            if self.ctx.statement.until_stopped(simulated.err_into()).await? {
+                (info, unseen) = ("the validation simulates it", Vec::new());
+            }
+        }
+        self.written.extend(unseen);
+        let mut rows = vec![not_run(change, info)];
+        if let PlannedStatementKind::Update(plan) = &planned.kind {
+            for (at, target) in plan.targets.iter().enumerate() {
+                let assigned = plan
+                    .assignments
+                    .iter()
+                    .filter(|assignment| assignment.target == at);
+                let assigned = Vec::from_iter(assigned.map(|assignment| assignment.column));
+                rows.extend(rekeying_cascade(&target.table.info, &assigned));
+            }
+        }
         let emptied = targets
             .iter()
             .filter(|table| deletes_all_rows(query) && !self.ctx.temp_tables.has(table.info.id));
         for table in emptied {
             let info = format!(
-                "deletes from table {} without a WHERE clause; it cannot be undone",
+                "deletes from table {} without a WHERE clause; only `ilmenite apply` can undo it",
                 table.info.name
             );
             rows.push(PreviewRow::destructive(info).found(FindingKind::Destructive));

@@ -159,6 +159,12 @@ fn max_value_bytes(column: &ColumnInfo) -> u64 {
 fn holds(ty: &FieldType, value: &Datum) -> bool {
     match value {
         Datum::Null => !ty.is_not_null(),
+        // The parent has a larger integer type while a migration file widens the tables one after the other.
+        Datum::Int(value) if ty.is_integer() => {
+            let (min, max) = ty.integer_range();
+            *value >= min && i128::from(*value) <= i128::from(max)
+        }
+        Datum::UInt(value) if ty.is_integer() => *value <= ty.integer_range().1,
         Datum::Bytes(text) if ty.is_string() && !ty.is_blob() && ty.flen >= 0 => {
             let chars = match ty.is_binary_string() {
                 true => text.len(),

@@ -1,0 +1,336 @@
+//! The journal of a script job: its checkpoint, and a stack of entries that describe its changes.
+//!
+//! Every transaction that changes a journal also replaces its *head* row, on the condition that the head is unchanged
+//! and names the writer's run. A new run writes its own name there first, so no transaction of an earlier run can
+//! commit after the new one has read the checkpoint.
+
+use bytes::Bytes;
+use ilmenite_alter::{DdlError, JobId, JobWarning, Result, ScriptRun, TableName};
+use ilmenite_backfill::job_rows::prefixed_key;
+use ilmenite_base::{ErrorClass, json_codec};
+use ilmenite_catalog::{Catalog, TableId, TableInfo};
+use ilmenite_store::rows::{self, StoredMetadataRow, encode};
+use ilmenite_store::{Check, KeyRange, Precondition, ScanOptions, StoreRef, Timestamp, Transaction, TxnMode};
+use serde::{Deserialize, Serialize};
+
+use super::entry::{JobStep, JournalEntry, RowChanges, RowImages, TableVersion, version_of};
+
+const HEAD_PREFIX: &[u8] = b"i/ddl/journal/head/";
+const BODY_PREFIX: &[u8] = b"i/ddl/journal/body/";
+/// The maximum number of rows that a job lists as left alone.
+pub const MAX_LISTED_ROWS: usize = 1000;
+const MAX_WARNINGS: usize = 64;
+/// The number of table definitions that are remembered as stored.
+const KNOWN_DEFINITIONS: usize = 8;
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct JournalHead {
+    /// The start of the run that may write the journal.
+    run: Timestamp,
+    pub entries: u64,
+    /// The jobs among the entries, each with its entry's number.
+    pub steps: Vec<(u64, JobId)>,
+    definitions: Vec<TableVersion>,
+    pub state: ScriptState,
+    /// The job that was submitted to reverse the last entry, if its outcome has not been recorded.
+    pub reversing_job: Option<JobId>,
+    /// The number of statements of the last entry's reversal that have succeeded.
+    pub reversed_statements: usize,
+    /// The number of rows that were not reverted.
+    pub skipped_rows: u64,
+}
+
+json_codec!(JournalHead);
+
+/// The position and the results of a script job.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ScriptState {
+    /// The state from which a new run continues, in a format of the SQL layer. It is empty at first.
+    pub checkpoint: String,
+    /// A description of the current statement's position.
+    pub position: String,
+    pub percent: f64,
+    pub rows: u64,
+    pub batches: u64,
+    /// The number of entries at the start of the present rollback or undo.
+    pub entries_to_revert: u64,
+    pub warnings: Vec<JobWarning>,
+    /// The lines of the statements that have run and cannot be undone.
+    pub lasting_lines: Vec<usize>,
+}
+
+impl ScriptState {
+    pub fn warn(&mut self, code: u16, message: String) {
+        if self.warnings.len() < MAX_WARNINGS {
+            self.warnings.push(JobWarning { code, message });
+        }
+    }
+}
+
+/// A row that a rollback or an undo has left alone.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct SkippedRow {
+    pub table: TableName,
+    pub table_id: TableId,
+    pub reason: String,
+    pub handle: String,
+    pub key: Vec<u8>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct SkippedRows(Vec<SkippedRow>);
+
+json_codec!(SkippedRows);
+
+fn body_key(job: JobId, kind: u8, numbers: &[u64]) -> Bytes {
+    let mut key = [&prefixed_key(BODY_PREFIX, job)[..], &[kind]].concat();
+    key.extend(numbers.iter().flat_map(|number| number.to_be_bytes()));
+    key.into()
+}
+
+fn entry_keys(job: JobId, number: u64) -> [Bytes; 2] {
+    [0, 1].map(|part| body_key(job, b'e', &[number, part]))
+}
+
+fn definition_key(job: JobId, (table, update_ts): TableVersion) -> Bytes {
+    body_key(job, b'd', &[table as u64, update_ts])
+}
+
+fn skipped_key(job: JobId) -> Bytes {
+    body_key(job, b's', &[])
+}
+
+async fn read_entry(store: &StoreRef, job: JobId, number: u64) -> Result<JournalEntry> {
+    let keys = entry_keys(job, number);
+    let mut values = store
+        .batch_get(&keys, store.timestamp().await?)
+        .await?
+        .into_iter();
+    JournalEntry::decode(&keys[0], values.next().flatten(), values.next().flatten())
+}
+
+pub(crate) fn create_journal(txn: &mut Transaction, job: JobId) -> Result<()> {
+    Ok(txn.put(
+        prefixed_key(HEAD_PREFIX, job),
+        encode(&JournalHead::default())?,
+        Check::None,
+    )?)
+}
+
+pub(crate) async fn journal_head(
+    store: &StoreRef,
+    job: JobId,
+) -> Result<Option<StoredMetadataRow<JournalHead>>> {
+    Ok(rows::read(store, prefixed_key(HEAD_PREFIX, job)).await?)
+}
+
+/// Returns the jobs that have a journal.
+pub(crate) async fn journal_heads(store: &StoreRef) -> Result<Vec<JobId>> {
+    let options = ScanOptions {
+        key_only: true,
+        ..ScanOptions::default()
+    };
+    let heads = rows::pairs_at(
+        store,
+        KeyRange::prefix(HEAD_PREFIX),
+        store.timestamp().await?,
+        options,
+    )
+    .await?;
+    let id = |key: &[u8]| Some(JobId::from_be_bytes(key[HEAD_PREFIX.len()..].try_into().ok()?));
+    Ok(heads.iter().filter_map(|(key, _)| id(key)).collect())
+}
+
+/// Deletes a journal that no job can use any more. The head goes last, so that an interrupted deletion is repeated.
+pub(crate) async fn remove_journal(store: &StoreRef, catalog: &Catalog, job: JobId) -> Result<()> {
+    store
+        .delete_range(KeyRange::prefix(&prefixed_key(BODY_PREFIX, job)))
+        .await?;
+    let mut txn = Transaction::begin(store, TxnMode::Optimistic).await?;
+    txn.delete(prefixed_key(HEAD_PREFIX, job), Check::None)?;
+    txn.commit(catalog.commit_options()?).await?;
+    Ok(())
+}
+
+/// A run's access to its journal.
+#[derive(Clone)]
+pub struct Journal {
+    store: StoreRef,
+    pub run: ScriptRun,
+}
+
+/// A change to a journal, which `finish` completes.
+#[must_use]
+pub struct JournalWrite {
+    job: JobId,
+    stored: Precondition,
+    pub head: JournalHead,
+    has_rows: bool,
+}
+
+impl Journal {
+    pub fn new(store: &StoreRef, run: ScriptRun) -> Journal {
+        Journal {
+            store: store.clone(),
+            run,
+        }
+    }
+
+    async fn read_head(&self) -> Result<JournalWrite> {
+        let job = self.run.journal;
+        let stored = journal_head(&self.store, job)
+            .await?
+            .ok_or_else(|| DdlError::CannotUndo {
+                id: job,
+                reason: "its undo window has ended".into(),
+            })?;
+        Ok(JournalWrite {
+            job,
+            stored: stored.unchanged(),
+            head: stored.value,
+            has_rows: false,
+        })
+    }
+
+    /// Makes this run the journal's only writer when `txn` commits.
+    pub(crate) async fn take_over(&self, txn: &mut Transaction) -> Result<JournalHead> {
+        let mut write = self.read_head().await?;
+        write.head.run = self.run.began;
+        write.finish(txn)
+    }
+
+    /// Begins a change. Fails if another run has taken the journal over.
+    pub async fn open(&self) -> Result<JournalWrite> {
+        let write = self.read_head().await?;
+        if write.head.run != self.run.began {
+            return Err(DdlError::Internal {
+                class: ErrorClass::Transient,
+                message: format!("job {} has been restarted", self.run.job),
+            });
+        }
+        Ok(write)
+    }
+
+    /// Commits a change that belongs to no other transaction.
+    pub async fn commit(
+        &self,
+        catalog: &Catalog,
+        change: impl FnOnce(&mut JournalWrite, &mut Transaction) -> Result<()>,
+    ) -> Result<JournalHead> {
+        let mut write = self.open().await?;
+        let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
+        change(&mut write, &mut txn)?;
+        let head = write.finish(&mut txn)?;
+        txn.commit(catalog.commit_options()?).await?;
+        Ok(head)
+    }
+
+    pub async fn entry(&self, number: u64) -> Result<JournalEntry> {
+        read_entry(&self.store, self.run.journal, number).await
+    }
+
+    /// Returns the definition that a table had when `changes` were made.
+    pub async fn definition(&self, changes: &RowChanges) -> Result<TableInfo> {
+        let stored = rows::read(&self.store, definition_key(self.run.journal, changes.table)).await?;
+        let missing = || DdlError::permanent("a job's journal lacks the definition of a table");
+        Ok(stored.ok_or_else(missing)?.value)
+    }
+
+    pub(crate) async fn skipped_rows(&self) -> Result<Vec<SkippedRow>> {
+        let stored = rows::read::<SkippedRows>(&self.store, skipped_key(self.run.journal)).await?;
+        Ok(stored.map_or(Vec::new(), |stored| stored.value.0))
+    }
+
+    /// Counts rows as left alone, and lists the first `MAX_LISTED_ROWS` of the journal.
+    pub async fn skip_rows(
+        &self,
+        write: &mut JournalWrite,
+        txn: &mut Transaction,
+        count: u64,
+        rows: Vec<SkippedRow>,
+    ) -> Result<()> {
+        if !rows.is_empty() && write.head.skipped_rows < MAX_LISTED_ROWS as u64 {
+            let mut listed = self.skipped_rows().await?;
+            listed.extend(rows);
+            listed.truncate(MAX_LISTED_ROWS);
+            txn.put(skipped_key(write.job), encode(&SkippedRows(listed))?, Check::None)?;
+        }
+        write.head.skipped_rows += count;
+        Ok(())
+    }
+}
+
+impl JournalWrite {
+    fn push(&mut self, txn: &mut Transaction, entry: JournalEntry) -> Result<()> {
+        let ([main_key, new_key], (main, new)) = (entry_keys(self.job, self.head.entries), entry.encode()?);
+        txn.put(main_key, main, Check::None)?;
+        if !new.is_empty() {
+            txn.put(new_key, new, Check::None)?;
+        }
+        self.head.entries += 1;
+        Ok(())
+    }
+
+    pub(crate) fn push_job(&mut self, txn: &mut Transaction, step: JobStep) -> Result<()> {
+        self.head.steps.push((self.head.entries, step.job));
+        self.push(txn, JournalEntry::Job(step))
+    }
+
+    /// Appends rows that `txn` changes.
+    pub fn push_rows(
+        &mut self,
+        txn: &mut Transaction,
+        table: &TableInfo,
+        checks_foreign_keys: bool,
+        rows: Vec<RowImages>,
+    ) -> Result<()> {
+        let (version, known) = (version_of(table), &mut self.head.definitions);
+        if !known.contains(&version) {
+            txn.put(definition_key(self.job, version), encode(table)?, Check::None)?;
+            known.insert(0, version);
+            known.truncate(KNOWN_DEFINITIONS);
+        }
+        let changes = RowChanges {
+            table: version,
+            begins_transaction: !std::mem::replace(&mut self.has_rows, true),
+            checks_foreign_keys,
+            rows,
+        };
+        self.push(txn, JournalEntry::Rows(changes))
+    }
+
+    /// Removes the last entry, which has been reverted.
+    pub fn pop(&mut self, txn: &mut Transaction) -> Result<()> {
+        let head = &mut self.head;
+        head.entries = head
+            .entries
+            .checked_sub(1)
+            .ok_or_else(|| DdlError::bug("a journal is empty"))?;
+        head.steps.pop_if(|(number, _)| *number == head.entries);
+        (head.reversing_job, head.reversed_statements) = (None, 0);
+        for key in entry_keys(self.job, head.entries) {
+            txn.delete(key, Check::None)?;
+        }
+        Ok(())
+    }
+
+    /// Adds the new head to `txn`, and returns it.
+    pub fn finish(self, txn: &mut Transaction) -> Result<JournalHead> {
+        txn.put(self.stored.key.clone(), encode(&self.head)?, Check::None)?;
+        txn.require(self.stored.key, self.stored.value);
+        Ok(self.head)
+    }
+}
+
+/// Implements `Ddl::steps_of`.
+pub(crate) async fn journal_steps(store: &StoreRef, id: JobId) -> Result<(Vec<JobStep>, usize)> {
+    let (head, mut steps) = (journal_head(store, id).await?, Vec::new());
+    for (number, _) in head.iter().flat_map(|head| &head.value.steps) {
+        if let JournalEntry::Job(step) = read_entry(store, id, *number).await? {
+            steps.push(step);
+        }
+    }
+    Ok((steps, head.map_or(0, |head| head.value.reversed_statements)))
+}

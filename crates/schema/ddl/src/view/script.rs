@@ -1,0 +1,93 @@
+//! Presents the progress and the results of script jobs.
+
+use ilmenite_alter::{JobId, Result};
+use ilmenite_store::Timestamp;
+
+use super::ConflictRow;
+use super::comments::{CommentKind, Comments};
+use crate::ddl::Ddl;
+use crate::job::{Job, JobStage, JobState};
+use crate::progress::JobProgress;
+use crate::script::{JobStep, journal_head, journal_steps};
+
+impl Ddl {
+    /// Returns the jobs that the file of job `id` has submitted and that have not been reversed, oldest first.
+    /// The number is the last one's `JournalHead::reversed_statements`.
+    pub async fn steps_of(&self, id: JobId) -> Result<(Vec<JobStep>, usize)> {
+        journal_steps(&self.worker.store, id).await
+    }
+
+    /// Returns the progress of a script job that has started, and a description of its position.
+    pub(super) async fn script_progress(
+        &self,
+        job: &Job,
+        now: Timestamp,
+    ) -> Result<Option<(JobProgress, String)>> {
+        if job.statement.script().is_none()
+            || !matches!(job.stage, JobStage::Statements | JobStage::RollingBack)
+        {
+            return Ok(None);
+        }
+        let Some(stored) = journal_head(&self.worker.store, job.undoes().unwrap_or(job.id)).await? else {
+            return Ok(None);
+        };
+        let (entries, state) = (stored.value.entries, stored.value.state);
+        let reverts = job.stage == JobStage::RollingBack || job.undoes().is_some();
+        let (phase, percent, position) = match reverts {
+            true => {
+                let reverted = state.entries_to_revert.saturating_sub(entries);
+                (
+                    "revert",
+                    100.0 * reverted as f64 / state.entries_to_revert.max(1) as f64,
+                    String::new(),
+                )
+            }
+            false => ("statements", state.percent, state.position),
+        };
+        let paused_ms: u64 = job.pauses.intervals().iter().map(|ms| ms.end - ms.start).sum();
+        let seconds = now
+            .millis()
+            .saturating_sub(job.real_start_ts.millis() + paused_ms) as f64
+            / 1000.0;
+        // The statements of a file can take very different times.
+        let is_even = job.statement.file().is_none() && job.state == JobState::Running && percent > 0.0;
+        let progress = JobProgress {
+            phase,
+            percent,
+            rows: state.rows,
+            rows_handled: state.rows,
+            rows_per_second: state.rows as f64 / seconds.max(1.0),
+            bytes: 0,
+            object_requests: 0,
+            eta_seconds: is_even.then(|| seconds * (100.0 - percent) / percent),
+            subtasks: 0,
+            subtasks_done: 0,
+        };
+        Ok(Some((progress, position)))
+    }
+}
+
+pub(super) fn describe_script(job: &Job, position: Option<String>, comments: &mut Comments) {
+    comments.note(position.filter(|position| !position.is_empty()));
+    comments.note(job.parent.map(|parent| format!("step of job {parent}")));
+    // No client may be waiting for these jobs, so their warnings would otherwise be lost.
+    for warning in job.warnings.iter().filter(|_| job.statement.script().is_some()) {
+        comments.add(
+            CommentKind::Error,
+            format!("warning {}: {}", warning.code, warning.message),
+        );
+    }
+}
+
+pub(super) fn skipped_rows(job: &Job) -> impl Iterator<Item = ConflictRow> {
+    job.skipped_rows.iter().map(|row| ConflictRow {
+        job_id: job.id,
+        db_name: row.table.schema.original.clone(),
+        table_name: row.table.table.original.clone(),
+        index_name: String::new(),
+        entry: row.reason.clone(),
+        handles: row.handle.clone(),
+        table_id: row.table_id,
+        keys: vec![row.key.clone()],
+    })
+}

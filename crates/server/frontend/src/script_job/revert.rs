@@ -1,0 +1,216 @@
+//! Reverts the entries of a journal, newest first.
+
+use std::time::Duration;
+
+use ilmenite_alter::{DdlStatement, JobId};
+use ilmenite_base::ErrorClass;
+use ilmenite_ddl::{Job, JobState, JobStep, JobType, JournalEntry, JournalHead};
+use ilmenite_error::{Error, Result, code};
+use ilmenite_session::journal::revert_transaction;
+use ilmenite_table::ByteRateLimiter;
+
+use super::reversal::reversal_requests;
+use super::runner::{Runner, failpoint, is_lock_conflict};
+use super::submit::refused;
+
+/// The longest wait for a row lock, during which the other rows of the transaction stay locked.
+const MAX_LOCK_WAIT: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+impl Runner {
+    pub(super) async fn revert_all(&mut self) -> Result<()> {
+        let begin = |write: &mut ilmenite_ddl::JournalWrite, _: &mut _| {
+            let state = &mut write.head.state;
+            if state.entries_to_revert == 0 {
+                (state.entries_to_revert, state.rows) = (write.head.entries, 0);
+                state.warnings.clear();
+            }
+            Ok(())
+        };
+        self.task
+            .journal
+            .commit(&self.session.ctx.engine.catalog, begin)
+            .await?;
+        self.revert_to(0).await.map(drop)
+    }
+
+    /// Reverts entries until the first `entries` remain, and returns the journal's head.
+    pub(super) async fn revert_to(&mut self, entries: u64) -> Result<JournalHead> {
+        let recorder = self.session.ctx.txn.recorder.take();
+        let result = self.revert_entries(entries).await;
+        self.session.ctx.txn.recorder = recorder;
+        result
+    }
+
+    async fn revert_entries(&mut self, entries: u64) -> Result<JournalHead> {
+        let (journal, limiter) = (self.task.journal.clone(), ByteRateLimiter::default());
+        limiter.set_rate(self.task.job.reorg.max_write_speed);
+        let (mut head, mut blocked_since) = (journal.open().await?.head, None);
+        while head.entries > entries {
+            failpoint("frontend::script_revert::before")?;
+            self.session
+                .begin_internal_statement("/* reverting a job's changes */")?;
+            if head
+                .steps
+                .last()
+                .is_some_and(|(number, _)| number + 1 == head.entries)
+                && let JournalEntry::Job(step) = journal.entry(head.entries - 1).await?
+            {
+                head = Box::pin(self.reverse_job(&step, &head)).await?;
+                continue;
+            }
+            // The first attempts do not wait, so that they cannot cause a deadlock.
+            let wait = blocked_since.map_or(Duration::ZERO, |since: std::time::Instant| {
+                (since.elapsed() / 4).min(MAX_LOCK_WAIT)
+            });
+            match Box::pin(revert_transaction(&mut self.session.ctx, &journal, wait)).await {
+                Ok((reverted, bytes)) => {
+                    (head, blocked_since) = (reverted, None);
+                    self.throttle(&limiter, bytes).await?;
+                }
+                Err(error) if is_lock_conflict(&error) => {
+                    self.wait_to_retry(&mut blocked_since, error).await?
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(head)
+    }
+
+    /// Waits until a job is in the history, and loads the schema that it has left.
+    pub(super) async fn ended_job(&self, id: JobId) -> Result<Job> {
+        let (engine, killed) = (&self.session.ctx.engine, self.session.killed());
+        loop {
+            // The job's own error is in its record.
+            drop(engine.ddl.wait(id, &killed).await);
+            match engine.ddl.job_details(id).await? {
+                None => return Err(refused(format!("job {id} is no longer in the history"))),
+                Some(job) if job.state.is_finished() && job.state != JobState::Done => {
+                    engine.catalog.refresh().await?;
+                    return Ok(job);
+                }
+                Some(_) => self.sleep(POLL_INTERVAL).await?,
+            }
+        }
+    }
+
+    /// Takes one step in reversing the job of the journal's last entry, and returns the new head.
+    async fn reverse_job(&mut self, step: &JobStep, head: &JournalHead) -> Result<JournalHead> {
+        let engine = self.session.ctx.engine.clone();
+        if let Some(id) = head.reversing_job {
+            return self.await_reversal(id).await;
+        }
+        // This fails for a job that has ended or soon will.
+        engine.ddl.cancel(&[step.job]).await;
+        let job = self.ended_job(step.job).await?;
+        let requests = reversal_requests(
+            &self.session.ctx,
+            self.task.journal.run,
+            step,
+            &job,
+            &engine.catalog.view(),
+        )
+        .await?;
+        let mut warning = requests.is_none().then(|| {
+            format!(
+                "Job {} ({}) cannot be undone, and remains in effect",
+                job.id,
+                job.kind.as_str()
+            )
+        });
+        if let Some(mut request) =
+            requests.and_then(|requests| requests.into_iter().nth(head.reversed_statements))
+        {
+            match self.obstacle(&request.statement, &job) {
+                Some(reason) => warning = Some(reason),
+                None => {
+                    // A rollback that discards something must retain it.
+                    request.settings.undo_seconds = request.settings.undo_seconds.max(job.undo_seconds);
+                    engine.ddl.submit(request).await?;
+                    return Ok(self.task.journal.open().await?.head);
+                }
+            }
+        }
+        let pop = |write: &mut ilmenite_ddl::JournalWrite, txn: &mut _| {
+            warning
+                .into_iter()
+                .for_each(|message| write.head.state.warn(code::cannot_undo_job, message));
+            write.pop(txn)
+        };
+        Ok(self.task.journal.commit(&engine.catalog, pop).await?)
+    }
+
+    /// Returns a warning if a statement of the reversal of `job` would drop something that the file has not created.
+    fn obstacle(&self, statement: &DdlStatement, job: &Job) -> Option<String> {
+        let view = self.session.ctx.engine.catalog.view();
+        match statement {
+            DdlStatement::DropDatabase { name, .. } => {
+                let is_used =
+                    view.tables(&name.lower).next().is_some() || view.programs(&name.lower).next().is_some();
+                is_used.then(|| {
+                    format!("Database '{name}' is not dropped, because it has got other objects meanwhile")
+                })
+            }
+            DdlStatement::DropTables { tables, .. } => {
+                let table = view.table(&tables[0].schema.lower, &tables[0].table.lower);
+                let is_other = table.is_some_and(|table| {
+                    job.table_id != 0 && table.first_id() > job.table_id && job.kind == JobType::CreateTable
+                });
+                is_other.then(|| {
+                    format!(
+                        "Table '{}' is not dropped, because it has been replaced meanwhile",
+                        tables[0]
+                    )
+                })
+            }
+            _ => None,
+        }
+    }
+
+    /// Waits for a job that reverses a step, and records its outcome.
+    async fn await_reversal(&mut self, id: JobId) -> Result<JournalHead> {
+        let mut job = self.ended_job(id).await?;
+        while let Some(next) = job.retried_by {
+            job = self.ended_job(next).await?;
+        }
+        let failure = job.error.clone().filter(|_| job.state != JobState::Synced);
+        let mut warnings = Vec::from_iter(
+            job.warnings
+                .iter()
+                // A later statement of the reversal adds those keys.
+                .filter(|warning| warning.code != code::foreign_key_not_recovered)
+                .map(|warning| (warning.code, warning.message.clone())),
+        );
+        let engine = &self.session.ctx.engine;
+        for table in job.retained_tables.iter().filter(|_| failure.is_none()) {
+            if engine.ddl.retains_rows(*table).await? {
+                let message = format!(
+                    "Table '{}' is dropped with rows that were written meanwhile; FLASHBACK TABLE with BY JOB {} recovers them",
+                    job.table_name, job.id
+                );
+                warnings.push((code::data_truncated, message));
+            }
+        }
+        let record = |write: &mut ilmenite_ddl::JournalWrite, _: &mut _| {
+            write.head.reversing_job = None;
+            write.head.reversed_statements += usize::from(failure.is_none());
+            warnings
+                .into_iter()
+                .for_each(|(code, message)| write.head.state.warn(code, message));
+            Ok(())
+        };
+        let head = self.task.journal.commit(&engine.catalog, record).await?;
+        match failure {
+            // The job has used up its own retries.
+            Some(error) => {
+                let mut error = Error::from(error).with_class(ErrorClass::User);
+                error.message = format!(
+                    "job {} on {}.{} has failed: {}",
+                    job.id, job.schema_name, job.table_name, error.message
+                );
+                Err(error)
+            }
+            None => Ok(head),
+        }
+    }
+}
