@@ -49,6 +49,7 @@ SLICES = [
     Slice("cluster-blocking", modules("change_kinds::long_tier_no_statement_queues")),
     Slice("progress", modules("job_progress")),
     Slice("jobs", modules("change_kinds", "empty_table_index", "interrupt", "jobs", "kill", "online", "partitioning")),
+    Slice("migration-files", modules("apply", "backfill", "migration_files")),
     Slice("cluster-jobs", modules("cluster::(?!isolation|large_|pushdown)", "outages")),
     Slice("cluster-sql", modules("cluster")),
     Slice("power-failures", modules("disk_faults::power_")),

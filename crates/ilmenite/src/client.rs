@@ -1,15 +1,18 @@
 //! Subcommands that connect to a running server over the MySQL protocol: `jobs`, `explain`, `backup`,
 //! `restore`, `import`, `export`, `migrate` and `switchover`.
 
+mod apply;
 mod connection;
 mod explain;
 pub(crate) mod grid;
 mod jobs;
 mod migrate;
+mod migration;
 mod transfer;
 
 use mysql_async::prelude::Queryable;
 
+pub(crate) use apply::{ApplyArgs, run as apply};
 pub(crate) use connection::ClientArgs;
 pub(crate) use explain::{ExplainArgs, run as explain};
 pub(crate) use jobs::{JobsArgs, run as jobs};

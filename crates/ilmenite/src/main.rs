@@ -108,6 +108,12 @@ enum Command {
     /// transactions currently block it. With --file, each statement of a migration is checked against the
     /// schema that the earlier ones would produce.
     Explain(client::ExplainArgs),
+    /// Check migration files, and apply each completely or not at all
+    ///
+    /// Each file runs as one job on the server, which rolls it back if a statement fails. Large UPDATE and DELETE
+    /// statements run in batches. Files that have been applied before are skipped. The exit status is 0 if all
+    /// files are applied, and 1 otherwise.
+    Apply(client::ApplyArgs),
     /// Back up databases or tables online
     ///
     /// Writes a consistent snapshot to object storage or to a directory on the server.
@@ -233,6 +239,7 @@ fn main() -> ExitCode {
             };
         }
         Command::Jobs(args) => runtime.block_on(client::jobs(args)),
+        Command::Apply(args) => runtime.block_on(client::apply(args)),
         Command::Explain(args) => runtime.block_on(client::explain(args)),
         Command::Backup(args) => runtime.block_on(client::backup(args)),
         Command::Restore(args) => runtime.block_on(client::restore(args)),

@@ -1,9 +1,4 @@
 //! `ilmenite explain`: shows the plan of a schema change without running it, or checks migration files.
-//!
-//! `migration_files` finds and reads the files, and `check` has the server preview them and prints the report.
-
-mod check;
-mod migration_files;
 
 use std::path::PathBuf;
 
@@ -13,9 +8,8 @@ use mysql_async::Row;
 use mysql_async::prelude::Queryable;
 
 use super::grid::{cell, grid};
+use super::migration::{CheckArgs, FindingKind, MigrationFiles, check, print};
 use super::{ClientArgs, text};
-use check::{FindingKind, check};
-use migration_files::MigrationFiles;
 
 /// Arguments of `ilmenite explain`.
 #[derive(Debug, Clone, Args)]
@@ -29,23 +23,8 @@ pub(crate) struct ExplainArgs {
     #[arg(long, value_name = "PATH", num_args = 1..)]
     file: Vec<PathBuf>,
 
-    /// Also scan the rows, and list those that would fail a change
-    #[arg(long)]
-    validate: bool,
-
-    /// Kinds of finding that do not fail the check, separated by commas
-    #[arg(
-        long,
-        value_name = "KIND",
-        value_enum,
-        value_delimiter = ',',
-        ignore_case = true
-    )]
-    allow: Vec<FindingKind>,
-
-    /// Default database for unqualified table names
-    #[arg(long)]
-    database: Option<String>,
+    #[command(flatten)]
+    check: CheckArgs,
 
     /// Print the plan as JSON
     #[arg(long)]
@@ -55,12 +34,27 @@ pub(crate) struct ExplainArgs {
     server: ClientArgs,
 }
 
+/// Prints the report, and fails if it has a finding that is not allowed.
+async fn check_files(args: &ExplainArgs, files: MigrationFiles) -> Result<(), String> {
+    let mut options = args.check.clone();
+    // The files may be meant for a tool that rolls nothing back.
+    options.allow.push(FindingKind::Irreversible);
+    let mut conn = args.server.connect(options.database.as_deref()).await?;
+    let report = check(&mut conn, &options, &files).await?;
+    print(&if args.json {
+        format!("{:#}\n", report.json)
+    } else {
+        report.to_text()
+    })?;
+    report.verdict()
+}
+
 pub(crate) async fn run(args: ExplainArgs) -> Result<(), String> {
     let Some(statement) = &args.statement else {
-        return check(&args, MigrationFiles::read(&args.file)?).await;
+        return check_files(&args, MigrationFiles::read(&args.file)?).await;
     };
-    if args.validate || !args.allow.is_empty() {
-        return check(&args, MigrationFiles::of_statement(statement)).await;
+    if args.check.validate || !args.check.allow.is_empty() {
+        return check_files(&args, MigrationFiles::of_statement(statement)).await;
     }
     let verb = statement.split_whitespace().next().unwrap_or_default();
     // Accept only DDL verbs. A statement that starts with ANALYZE would turn into EXPLAIN ANALYZE, which
@@ -74,7 +68,7 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<(), String> {
             SCHEMA_CHANGE_VERBS.join(", ")
         ));
     }
-    let mut conn = args.server.connect(args.database.as_deref()).await?;
+    let mut conn = args.server.connect(args.check.database.as_deref()).await?;
     let format = if args.json { "JSON" } else { "TRADITIONAL" };
     let explain = format!("EXPLAIN FORMAT = {format} {statement}");
     // Prepare first to reject input with several statements, because every statement after the first would be

@@ -8,6 +8,8 @@
 //! checks. A test that acts on a running job keeps it running with `support::hold`.
 
 mod administration;
+mod apply;
+mod backfill;
 mod backup;
 mod check;
 mod clients;

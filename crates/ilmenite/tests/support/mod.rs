@@ -12,6 +12,7 @@ pub(crate) mod hold;
 pub(crate) mod http;
 pub(crate) mod job;
 pub(crate) mod load;
+pub(crate) mod migration_files;
 pub(crate) mod minio;
 mod program;
 pub(crate) mod raw_client;

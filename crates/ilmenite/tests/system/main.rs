@@ -12,6 +12,7 @@ mod interrupt;
 mod job_progress;
 mod kill;
 mod migration;
+mod migration_files;
 mod online;
 mod oracle;
 mod outages;

@@ -1,13 +1,13 @@
-//! Has the server preview a migration's scripts, prints the report, and decides whether the check passes.
+//! Has the server preview a migration's scripts, formats the report, and decides whether the check passes.
 
 use std::collections::BTreeMap;
-use std::io::Write;
 
-use clap::ValueEnum;
+use clap::{Args, ValueEnum};
+use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use serde_json::{Value, json};
 
-use super::ExplainArgs;
+use super::allow_comments::allowed_by_comments;
 use super::migration_files::MigrationFiles;
 use crate::client::grid::{grid, printable};
 use crate::client::text;
@@ -26,7 +26,7 @@ const NOTED: [&str; 6] = [
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum FindingKind {
+pub(crate) enum FindingKind {
     /// The server would reject the statement
     Invalid,
     /// Existing rows would fail the change (--validate)
@@ -39,46 +39,99 @@ pub(super) enum FindingKind {
     Breaks,
     /// The statement's effects cannot be previewed
     Unchecked,
+    /// A rollback of the file could not undo the statement. Only `apply` fails for this
+    Irreversible,
 }
 
-/// Prints the report, and fails if it has a finding that is not allowed.
-pub(super) async fn check(args: &ExplainArgs, files: MigrationFiles) -> Result<(), String> {
-    let (names, scripts): (Vec<String>, Vec<Vec<u8>>) = files.scripts.into_iter().unzip();
-    let mut report = request_report(args, scripts).await?;
-    let mut failures: BTreeMap<String, usize> = BTreeMap::new();
-    for statement in report["statements"].as_array_mut().into_iter().flatten() {
-        let script = statement["script"].as_u64().unwrap_or(0) as usize;
-        statement["file"] = json!(names.get(script.wrapping_sub(1)));
+/// The options of a check, which `explain` and `apply` share.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct CheckArgs {
+    /// Also scan the rows, and list those that would fail a change
+    #[arg(long)]
+    pub validate: bool,
+
+    /// Kinds of finding that do not fail the check, separated by commas
+    #[arg(
+        long,
+        value_name = "KIND",
+        value_enum,
+        value_delimiter = ',',
+        ignore_case = true
+    )]
+    pub allow: Vec<FindingKind>,
+
+    /// Default database for unqualified table names
+    #[arg(long)]
+    pub database: Option<String>,
+}
+
+/// The outcome of a check.
+pub(crate) struct Report {
+    pub json: Value,
+    /// The number of findings of each kind that are not allowed.
+    failures: BTreeMap<String, usize>,
+}
+
+impl Report {
+    pub(crate) fn to_text(&self) -> String {
+        as_text(&self.json)
+    }
+
+    /// Fails if the report has a finding that is not allowed.
+    pub(crate) fn verdict(&self) -> Result<(), String> {
+        let counts = Vec::from_iter(
+            self.failures
+                .iter()
+                .map(|(kind, count)| format!("{count} {kind}")),
+        );
+        match counts.is_empty() {
+            true => Ok(()),
+            false => Err(format!("the check failed; findings: {}", counts.join(", "))),
+        }
+    }
+}
+
+/// Has the server preview the files, and marks the findings that the options or the files' comments allow.
+pub(crate) async fn check(
+    conn: &mut Conn,
+    args: &CheckArgs,
+    files: &MigrationFiles,
+) -> Result<Report, String> {
+    let texts = Vec::from_iter(files.scripts.iter().map(|script| script.text.clone()));
+    let (mut json, mut failures) = (request_report(conn, args, texts).await?, BTreeMap::new());
+    let mut allowances = Vec::with_capacity(files.scripts.len());
+    for (number, script) in (1..).zip(&files.scripts) {
+        let own = items(&json["statements"])
+            .iter()
+            .filter(|statement| statement["script"] == number);
+        let lines = Vec::from_iter(own.filter_map(|statement| statement["line"].as_u64()));
+        allowances.push(allowed_by_comments(script, &lines)?);
+    }
+    for statement in json["statements"].as_array_mut().into_iter().flatten() {
+        let at = (statement["script"].as_u64().unwrap_or(0) as usize).wrapping_sub(1);
+        let line = statement["line"].as_u64().unwrap_or(0);
+        statement["file"] = json!(files.scripts.get(at).map(|script| &script.path));
+        let is_commented = |kind| {
+            allowances
+                .get(at)
+                .is_some_and(|allowed| allowed.contains(&(line, kind)))
+        };
         for finding in statement["findings"].as_array_mut().into_iter().flatten() {
             let kind = string(&finding["kind"]);
-            let is_allowed = FindingKind::from_str(&kind, false).is_ok_and(|kind| args.allow.contains(&kind));
+            let is_allowed = FindingKind::from_str(&kind, false)
+                .is_ok_and(|kind| args.allow.contains(&kind) || is_commented(kind));
             finding["allowed"] = is_allowed.into();
             if !is_allowed {
                 *failures.entry(kind).or_default() += 1;
             }
         }
     }
-    report["skipped"] = files.skipped.into();
-    report["passed"] = failures.is_empty().into();
-    let output = if args.json {
-        format!("{report:#}\n")
-    } else {
-        as_text(&report)
-    };
-    match std::io::stdout().write_all(output.as_bytes()) {
-        Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
-            Err(format!("cannot print the report: {error}"))
-        }
-        _ if failures.is_empty() => Ok(()),
-        _ => {
-            let counts = Vec::from_iter(failures.iter().map(|(kind, count)| format!("{count} {kind}")));
-            Err(format!("the check failed; findings: {}", counts.join(", ")))
-        }
-    }
+    json["skipped"] = files.skipped.clone().into();
+    json["passed"] = failures.is_empty().into();
+    Ok(Report { json, failures })
 }
 
-async fn request_report(args: &ExplainArgs, scripts: Vec<Vec<u8>>) -> Result<Value, String> {
-    let mut conn = args.server.connect(args.database.as_deref()).await?;
+async fn request_report(conn: &mut Conn, args: &CheckArgs, scripts: Vec<Vec<u8>>) -> Result<Value, String> {
     let limit: Option<usize> = conn
         .query_first("SELECT @@max_allowed_packet")
         .await

@@ -9,23 +9,58 @@ const MAX_DEPTH: usize = 16;
 /// The comments with which dbmate, goose and sql-migrate start a section, without the final `up` or `down`.
 const SECTION_MARKERS: [&str; 3] = ["migrate:", "+goose", "+migrate"];
 
+/// The names that Diesel and Prisma give to the file in each migration's directory.
+const GENERIC_NAMES: [&str; 2] = ["up.sql", "migration.sql"];
+
 #[derive(Default)]
-pub(super) struct MigrationFiles {
-    /// The name and text of each script. Skipped lines are blank, so that line numbers stay valid.
-    pub scripts: Vec<(String, Vec<u8>)>,
+pub(crate) struct MigrationFiles {
+    pub scripts: Vec<MigrationScript>,
     /// The files and sections that are left out, each with the reason.
     pub skipped: Vec<String>,
 }
 
+#[derive(Default)]
+pub(crate) struct MigrationScript {
+    pub path: String,
+    /// The name in the server's history, which does not depend on where the migrations are checked out.
+    pub name: String,
+    /// The statements. Skipped lines are blank, so that line numbers stay valid.
+    pub text: Vec<u8>,
+}
+
+/// Returns the name of a file in the history, with its directory if that identifies the migration. The name must not
+/// depend on how the path is written, because a file under another name would be applied again.
+fn history_name(path: &Path) -> String {
+    let name = |path: &Path| path.file_name().map(|name| name.to_string_lossy().into_owned());
+    let parent = path.parent().unwrap_or(path);
+    let directory = name(parent).or_else(|| name(&Path::new(".").join(parent).canonicalize().ok()?));
+    let has_version = |part: &str| {
+        part.trim_start_matches(['V', 'v'])
+            .starts_with(|first: char| first.is_ascii_digit())
+    };
+    match (directory, name(path).unwrap_or_default()) {
+        (Some(directory), file)
+            if GENERIC_NAMES.contains(&&*file) || (!has_version(&file) && has_version(&directory)) =>
+        {
+            format!("{directory}/{file}")
+        }
+        (_, file) => file,
+    }
+}
+
 impl MigrationFiles {
-    pub(super) fn of_statement(statement: &str) -> MigrationFiles {
+    pub(crate) fn of_statement(statement: &str) -> MigrationFiles {
         MigrationFiles {
-            scripts: vec![("statement".into(), statement.into())],
+            scripts: vec![MigrationScript {
+                path: "statement".into(),
+                name: String::new(),
+                text: statement.into(),
+            }],
             skipped: Vec::new(),
         }
     }
 
-    pub(super) fn read(paths: &[PathBuf]) -> Result<MigrationFiles, String> {
+    pub(crate) fn read(paths: &[PathBuf]) -> Result<MigrationFiles, String> {
         let mut files = MigrationFiles::default();
         for path in paths {
             if path.as_os_str() == "-" {
@@ -85,7 +120,11 @@ impl MigrationFiles {
             is_up = section.unwrap_or(is_up);
             text.extend_from_slice(if is_up && section.is_none() { line } else { b"\n" });
         }
-        self.scripts.push((name, text));
+        self.scripts.push(MigrationScript {
+            path: name,
+            name: history_name(path),
+            text,
+        });
         Ok(())
     }
 }
