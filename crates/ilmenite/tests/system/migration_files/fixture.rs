@@ -43,7 +43,8 @@ pub(super) const STEPS: &[&[&str]] = &[
     &["ALTER TABLE r REMOVE PARTITIONING"],
     &["ALTER TABLE c DROP FOREIGN KEY to_p"],
     &["DELETE FROM h WHERE v = 1", "INSERT INTO h SELECT id, v FROM r"],
-    &["ALTER TABLE h ADD k INT AUTO_INCREMENT PRIMARY KEY"],
+    // A restart leaves a gap in generated values, so the comparison must not see them.
+    &["ALTER TABLE h ADD k INT AUTO_INCREMENT PRIMARY KEY INVISIBLE"],
     &["TRUNCATE TABLE r", "INSERT INTO r (id) VALUES (1)"],
     &["DROP TABLE c"],
     &["DROP TABLE IF EXISTS nothing, c, p"],
