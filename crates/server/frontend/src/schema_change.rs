@@ -10,7 +10,7 @@ mod instant;
 mod job_host;
 mod preview;
 mod privileges;
-mod program_inserts;
+mod program_statements;
 mod programs;
 mod progress;
 mod replicated;

@@ -2,23 +2,23 @@
 //!
 //! These objects resolve names only when they run, so the change itself succeeds. A view is reported if it
 //! can no longer be planned. A program is reported if it names a table or routine that the change removes, or
-//! names both a table and a column that the change removes from it, or has an INSERT that no longer supplies a
-//! table's columns. Dynamic SQL is not examined.
+//! names both a table and a column that the change removes from it, or has a statement that can no longer be
+//! planned. Dynamic SQL is not examined.
 
 use std::sync::Arc;
 
 use ilmenite_alter::TableName;
 use ilmenite_catalog::{DatabaseProgram, Name, ProgramKind, SchemaView, TableInfo};
-use ilmenite_error::Result;
+use ilmenite_error::{Error, Result};
 use ilmenite_expr::SqlMode;
 use ilmenite_plan::Privilege;
 use ilmenite_planner::same_name;
-use ilmenite_program::{References, references_of};
+use ilmenite_program::{References, compile_definition, references_of};
 use ilmenite_session::simulation::{changed_tables, dropped_routines, missing_columns};
 use ilmenite_session::{SessionContext, stored_lex_mode};
 
 use super::preview::{BrokenObject, FindingKind, PreviewRow};
-use super::program_inserts::broken_insert;
+use super::program_statements::broken_statement;
 
 /// A name that no longer resolves after the change.
 enum RemovedName {
@@ -82,13 +82,13 @@ pub(super) async fn broken_objects(
             let info = match dependent.first_used(&removed) {
                 Some(used) => format!("warning: it uses {used}, which the change removes or renames"),
                 None if dependent.view.is_some() => "warning: its query is no longer valid".to_owned(),
-                None => {
-                    let mode = SqlMode(dependent.sql_mode);
-                    match broken_insert(&dependent.definition, mode, database, [before, after]) {
-                        Some(error) => format!("warning: its INSERT would fail: {}", error.message),
-                        None => continue,
+                None => match dependent.broken_statement(ctx, &changed, [before, after]).await? {
+                    Some(error) if dependent.is_visible => {
+                        format!("warning: a statement would fail: {}", error.message)
                     }
-                }
+                    Some(_) => "warning: a statement would fail".to_owned(),
+                    None => continue,
+                },
             };
             if !dependent.is_visible {
                 object = format!("a {} that you have no privileges on", dependent.kind);
@@ -181,6 +181,35 @@ impl Dependent<'_> {
     fn belongs_to(&self, table: &TableName) -> bool {
         self.table
             .is_some_and(|own| is_named(table, self.database, &own.lower))
+    }
+
+    /// Returns the error of a program's statement that the change of the tables `changed` breaks.
+    async fn broken_statement(
+        &self,
+        ctx: &SessionContext,
+        changed: &[String],
+        schemas: [&Arc<SchemaView>; 2],
+    ) -> Result<Option<Error>> {
+        let mode = SqlMode(self.sql_mode);
+        let Ok(program) = compile_definition(&self.definition, stored_lex_mode(mode)) else {
+            return Ok(None);
+        };
+        let is_changed = |table: &ilmenite_parser::TableName| {
+            let database = table.database.as_deref().unwrap_or(&self.database.lower);
+            changed.contains(&format!("{database}.{}", table.name).to_lowercase())
+        };
+        match program.references().tables.iter().any(is_changed) {
+            true => {
+                Box::pin(broken_statement(
+                    ctx,
+                    &program,
+                    (&self.database.original, mode),
+                    schemas,
+                ))
+                .await
+            }
+            false => Ok(None),
+        }
     }
 
     /// Describes the first of the removed names that this object uses. An object that does not compile is

@@ -104,6 +104,15 @@ async fn script_preview_reports_findings_by_line() {
     )
     .await;
     ok(s, "CREATE PROCEDURE adds(n INT) INSERT INTO whole VALUES (n)").await;
+    for sql in [
+        "CREATE TABLE l (id INT, x INT, KEY x (x))",
+        "CREATE TABLE r (id INT)",
+        "CREATE TABLE one (y INT)",
+        "CREATE FUNCTION joins(n INT) RETURNS INT BEGIN DECLARE v INT; SELECT * INTO v FROM one; \
+         SELECT x INTO v FROM l USE INDEX (x) JOIN r USING (id) WHERE x > n LIMIT n; RETURN v; END",
+    ] {
+        ok(s, sql).await;
+    }
     let rename = "ALTER TABLE t RENAME COLUMN a TO z;\n";
     for (rest, expected) in [
         ("", "1:breaks"),
@@ -158,6 +167,11 @@ async fn script_preview_reports_findings_by_line() {
             "",
         ),
         ("ALTER TABLE whole ADD b INT", "1:breaks"),
+        ("ALTER TABLE log MODIFY a INT NOT NULL", ""),
+        ("ALTER TABLE r ADD x INT", "1:breaks"),
+        ("ALTER TABLE r ADD n INT", ""),
+        ("ALTER TABLE l DROP INDEX x", "1:breaks"),
+        ("ALTER TABLE one ADD z INT", "1:breaks"),
         (conditional, "4:destructive 5:unchecked"),
         (program, "3:unchecked"),
     ] {
