@@ -69,6 +69,8 @@ pub struct JobRow {
     pub actual_cost: Option<BuildCost>,
     pub verified: Vec<VerifiedIndex>,
     pub undone_by: Option<JobId>,
+    /// The job of the migration file, or of its undo, that has submitted this job.
+    pub parent: Option<JobId>,
     /// The follow-up action that is currently available for the job: `complete`, `undo` or `recover`.
     pub available_action: Option<&'static str>,
     /// The client that submitted the job, as `user@host`. Empty if it is unknown or was the server.
@@ -375,6 +377,7 @@ impl Ddl {
             actual_cost: job.actual_cost,
             verified: job.verified.clone(),
             undone_by: job.undone_by(),
+            parent: job.parent,
             available_action,
             submitted_by: job.submitted_by.clone(),
             blocked_by_jobs: wait.jobs,

@@ -70,6 +70,16 @@ pub(crate) fn job(id: i64) -> String {
     format!("SELECT *, {ELAPSED} FROM information_schema.ddl_jobs WHERE JOB_ID = {id}")
 }
 
+/// Selects the jobs that a migration file or its undo has submitted. For any other job, the join's build side is empty,
+/// so the history is not read.
+pub(crate) fn steps(id: i64) -> String {
+    format!(
+        "SELECT s.*, {ELAPSED} FROM information_schema.ddl_jobs s STRAIGHT_JOIN (SELECT 1 FROM \
+         information_schema.ddl_jobs WHERE JOB_ID = {id} AND JOB_TYPE IN ('apply file', 'undo file')) f \
+         WHERE PARENT_JOB_ID = {id} AND JOB_TYPE NOT LIKE '%subjob%' ORDER BY JOB_ID"
+    )
+}
+
 pub(crate) fn blockers(id: i64) -> String {
     format!("SELECT * FROM information_schema.ddl_blockers WHERE JOB_ID = {id}")
 }

@@ -70,7 +70,8 @@ pub(crate) const TABLES: &[VirtualTableDefinition] = &[
             BASELINE_P99_SECONDS double
             PAUSES text
             MAY_CONTROL varchar(3)
-            NOTES text",
+            NOTES text
+            PARENT_JOB_ID bigint",
         source: VirtualRowSource::Store(jobs),
     },
     VirtualTableDefinition {
@@ -290,8 +291,9 @@ fn jobs<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFuture<'a,
                 has_super(ctx) || (!job.is_unreadable && controlled_job(ctx, job.job_id).await?.is_some());
             let blocked_by = redact(ctx, &mut job, &blockers);
             let notes = Datum::text(std::mem::take(&mut job.notes));
+            let parent = job.parent.map_or(Datum::Null, Datum::Int);
             let mut row = job_row(ctx, job, blocked_by);
-            row.extend([Datum::text(if may_control { "YES" } else { "NO" }), notes]);
+            row.extend([Datum::text(if may_control { "YES" } else { "NO" }), notes, parent]);
             rows.push(row);
         }
         Ok(rows)

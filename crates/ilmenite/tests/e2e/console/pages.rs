@@ -7,6 +7,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::slow_build;
 use crate::support::http::ConsoleClient;
+use crate::support::migration_files::{control, submit};
 use crate::support::{Server, job, rows, run, value, within};
 
 /// Reloads `path` until it contains `part`, and returns the page.
@@ -248,4 +249,26 @@ async fn dropping_a_new_index_is_not_suggested() {
         "{page}"
     );
     assert!(!page.contains("DROP+INDEX"), "{page}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn page_of_a_file_lists_its_steps() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(conn, "CREATE TABLE earlier (a INT)").await;
+    let id = submit(
+        conn,
+        "1.sql",
+        "CREATE TABLE t (a INT); ALTER TABLE t ADD b INT, ADD c INT",
+    )
+    .await;
+    assert_eq!(control(conn, "WAIT FOR", id).await, "successful");
+    let client = ConsoleClient::login(server.status_address(), "root", "").await;
+    let page = client.get(&format!("/jobs/{id}")).await.body;
+    assert_eq!(
+        between(&page, "<strong>", "</strong>"),
+        ["test.t", "test.t"],
+        "{page}"
+    );
+    assert_eq!(page.matches("Undo…").count(), 1, "{page}");
 }

@@ -8,6 +8,7 @@ use maud::{Markup, html};
 use super::change::address;
 use super::charts::charts;
 use super::job_controls::{controls, recovery_statement};
+use super::jobs::job_table;
 use super::running;
 use super::timeline::timeline;
 use crate::page::{Page, RefreshRate, Section};
@@ -46,6 +47,7 @@ impl Page for Job {
                 queries::conflicts(id),
                 queries::first(SUBTASKS, &queries::subtasks(id, nodes)),
                 queries::samples(id),
+                queries::steps(id),
             ]
         })
     }
@@ -58,7 +60,7 @@ impl Page for Job {
     }
 
     fn body(&self, results: &BatchResults, viewer: &SessionUser) -> Markup {
-        let [jobs, blockers, conflicts, subtasks, samples] = &results.results[..] else {
+        let [jobs, blockers, conflicts, subtasks, samples, steps] = &results.results[..] else {
             return html! {};
         };
         let nothing = "This job does not exist, or your account has no privileges on its table.";
@@ -88,6 +90,10 @@ impl Page for Job {
                 @if conflicts.as_ref().is_ok_and(|conflicts| !conflicts.is_empty()) {
                     h2 { (CONFLICTS) }
                     (widgets::rows_or_message(Some(conflicts), "", conflict_table))
+                }
+                @if !steps.as_ref().is_ok_and(ResultSet::is_empty) {
+                    h2 { "Schema changes" }
+                    (widgets::rows_or_message(Some(steps), "", job_table))
                 }
                 @if has_charts {
                     h2 { "Throughput and latency" }
