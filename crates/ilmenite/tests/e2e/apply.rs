@@ -366,3 +366,31 @@ async fn history_does_not_depend_on_the_path_or_the_line_ends() {
     }
     assert_eq!(number(conn, "SELECT COUNT(*) FROM t").await, 4);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn orphans_of_a_file_do_not_block_its_reversal() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(
+        conn,
+        "CREATE TABLE p (id INT PRIMARY KEY, v INT); CREATE TABLE c (p INT, FOREIGN KEY (p) REFERENCES p (id)); \
+         INSERT INTO p VALUES (1, 0); INSERT INTO c VALUES (1)",
+    )
+    .await;
+    let text = "SET foreign_key_checks = 0; DELETE FROM p; SET foreign_key_checks = 1; \
+                INSERT INTO p VALUES (1, 1), (2, 1), (3, 1)";
+    let id = submit(conn, "1.sql", text).await;
+    assert_eq!(control(conn, "WAIT FOR", id).await, "successful");
+    run(conn, "INSERT INTO c VALUES (2)").await;
+    assert_eq!(control(conn, "UNDO", id).await, "successful");
+    assert_eq!(rows(conn, "SELECT * FROM p").await, [["1", "0"], ["2", "1"]]);
+
+    let before = contents(conn).await;
+    let text = "SET foreign_key_checks = 0; DELETE FROM p; SET foreign_key_checks = 1; \
+                ALTER TABLE c DROP FOREIGN KEY c_ibfk_1; SELECT nothing";
+    let id = submit(conn, "2.sql", text).await;
+    let outcome = control(conn, "WAIT FOR", id).await;
+    assert_same(&contents(conn).await, &before, &outcome);
+    let comments = job::by_id(conn, id).await.comments;
+    assert!(comments.contains("restored without validation"), "{comments}");
+}

@@ -1,16 +1,19 @@
 //! Connects a script job's session to the job's journal.
 //!
 //! - `JournalRecorder` adds the changed rows and the job's next checkpoint to each commit of the session.
+//!   `orphans` finds those whose revert must ignore their children.
 //! - `revert` restores the rows of one recorded transaction, and `row_restorer` those of one table.
 //! - `saved_session` stores the session's state, so that another node can continue the job.
 
+mod orphans;
 mod revert;
+mod row_images;
 mod row_restorer;
 mod saved_session;
 
 use bytes::Bytes;
 use ilmenite_base::ErrorClass;
-use ilmenite_catalog::{TableId, TableRef};
+use ilmenite_catalog::{SchemaView, TableId, TableRef};
 use ilmenite_codec::key::record_range;
 use ilmenite_ddl::{Journal, JournalWrite, RowImages, ScriptState};
 use ilmenite_error::{Error, Result};
@@ -46,7 +49,12 @@ impl JournalRecorder {
     }
 
     /// Adds the journal's entries to a transaction that is about to commit, and that uses `tables`.
-    pub(crate) async fn record(&self, txn: &mut Transaction, tables: Vec<TableRef>) -> Result<()> {
+    pub(crate) async fn record(
+        &self,
+        txn: &mut Transaction,
+        view: &SchemaView,
+        tables: Vec<TableRef>,
+    ) -> Result<()> {
         let state = self.next_state.lock().take();
         if state.is_none() && txn.is_read_only() {
             return Ok(());
@@ -56,7 +64,7 @@ impl JournalRecorder {
         for table in tables.iter().filter(|table| !table.ends_with_transaction) {
             for id in table.physical_ids() {
                 let (start, end) = record_range(id);
-                self.record_range(txn, &mut write, table, KeyRange::new(start, end), ts)
+                self.record_range(txn, &mut write, (view, table), KeyRange::new(start, end), ts)
                     .await?;
             }
         }
@@ -71,7 +79,7 @@ impl JournalRecorder {
         &self,
         txn: &mut Transaction,
         write: &mut JournalWrite,
-        table: &TableRef,
+        (view, table): (&SchemaView, &TableRef),
         mut rest: KeyRange,
         ts: Timestamp,
     ) -> Result<()> {
@@ -93,18 +101,40 @@ impl JournalRecorder {
                 self.check_not_ahead(table, &row)?;
                 let size = row.key.len() + row.old.iter().chain(&row.new).map(Bytes::len).sum::<usize>();
                 if bytes + size > ENTRY_BYTES && !entry.is_empty() {
-                    write.push_rows(txn, table, self.checks_foreign_keys, std::mem::take(&mut entry))?;
-                    txn.spill_large().await?;
+                    self.push(txn, write, (view, table), std::mem::take(&mut entry))
+                        .await?;
                     bytes = 0;
                 }
                 bytes += size;
                 entry.push(row);
             }
             if !entry.is_empty() {
-                write.push_rows(txn, table, self.checks_foreign_keys, entry)?;
-                txn.spill_large().await?;
+                self.push(txn, write, (view, table), entry).await?;
             }
         }
+    }
+
+    async fn push(
+        &self,
+        txn: &mut Transaction,
+        write: &mut JournalWrite,
+        (view, table): (&SchemaView, &TableRef),
+        mut rows: Vec<RowImages>,
+    ) -> Result<()> {
+        // The search costs a read for each row, so it is made only for the orphans that the job itself may have left.
+        if self.checks_foreign_keys
+            && write.head.first_unchecked.is_some()
+            && !table.foreign_keys.referred_by.is_empty()
+        {
+            let adopting = orphans::take_adopting_rows(txn.store(), view, table, &mut rows).await?;
+            if !adopting.is_empty() {
+                write.push_rows(txn, table, false, adopting)?;
+            }
+        }
+        if !rows.is_empty() {
+            write.push_rows(txn, table, self.checks_foreign_keys, rows)?;
+        }
+        Ok(txn.spill_large().await?)
     }
 
     /// Fails if a trigger has moved a row to where a later batch would change it again.

@@ -611,7 +611,7 @@ impl SessionTxn {
     async fn commit_one(&self, mut txn: Transaction) -> Result<()> {
         if let Some(recorder) = &self.recorder {
             let tables = self.pins.lock().tables(|table| table.has_rows());
-            Box::pin(recorder.record(&mut txn, tables)).await?;
+            Box::pin(recorder.record(&mut txn, &self.catalog.view(), tables)).await?;
         }
         if txn.is_read_only() {
             return Ok(txn.commit_read_only().await?);

@@ -39,6 +39,17 @@ pub struct JournalHead {
     pub reversed_statements: usize,
     /// The number of rows that were not reverted.
     pub skipped_rows: u64,
+    /// The number of the first entry that was made without `foreign_key_checks`, and so may have left orphans.
+    pub first_unchecked: Option<u64>,
+}
+
+impl JournalHead {
+    /// Records the value of `foreign_key_checks` for the next entry.
+    pub(crate) fn note_checks(&mut self, checks_foreign_keys: bool) {
+        if !checks_foreign_keys {
+            self.first_unchecked.get_or_insert(self.entries);
+        }
+    }
 }
 
 json_codec!(JournalHead);
@@ -292,6 +303,7 @@ impl JournalWrite {
             known.insert(0, version);
             known.truncate(KNOWN_DEFINITIONS);
         }
+        self.head.note_checks(checks_foreign_keys);
         let changes = RowChanges {
             table: version,
             begins_transaction: !std::mem::replace(&mut self.has_rows, true),
@@ -308,6 +320,7 @@ impl JournalWrite {
             .entries
             .checked_sub(1)
             .ok_or_else(|| DdlError::bug("a journal is empty"))?;
+        head.first_unchecked.take_if(|number| *number == head.entries);
         head.steps.pop_if(|(number, _)| *number == head.entries);
         (head.reversing_job, head.reversed_statements) = (None, 0);
         for key in entry_keys(self.job, head.entries) {

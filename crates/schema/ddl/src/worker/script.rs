@@ -85,6 +85,7 @@ impl Worker {
                 write.head.reversing_job = Some(job.id);
             } else {
                 let reversal = Reversal::new(&view, &job.statement, job.id, job.undo_seconds > 0);
+                write.head.note_checks(request.settings.foreign_key_checks);
                 write.push_job(
                     txn,
                     JobStep {

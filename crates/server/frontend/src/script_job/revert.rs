@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ilmenite_alter::{DdlStatement, JobId};
+use ilmenite_alter::{AlterAction, DdlStatement, JobId};
 use ilmenite_base::ErrorClass;
 use ilmenite_ddl::{Job, JobState, JobStep, JobType, JournalEntry, JournalHead};
 use ilmenite_error::{Error, Result, code};
@@ -16,6 +16,11 @@ use super::submit::refused;
 /// The longest wait for a row lock, during which the other rows of the transaction stay locked.
 const MAX_LOCK_WAIT: Duration = Duration::from_millis(200);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+fn adds_foreign_key(statement: &DdlStatement) -> bool {
+    matches!(statement, DdlStatement::AlterTable { actions, .. }
+        if actions.iter().any(|action| matches!(action, AlterAction::AddForeignKey(_))))
+}
 
 impl Runner {
     pub(super) async fn revert_all(&mut self) -> Result<()> {
@@ -124,6 +129,10 @@ impl Runner {
             match self.obstacle(&request.statement, &job) {
                 Some(reason) => warning = Some(reason),
                 None => {
+                    // The file's own orphans remain until its earlier statements have been reverted.
+                    if head.first_unchecked.is_some() && adds_foreign_key(&request.statement) {
+                        request.settings.foreign_key_checks = false;
+                    }
                     // A rollback that discards something must retain it.
                     request.settings.undo_seconds = request.settings.undo_seconds.max(job.undo_seconds);
                     engine.ddl.submit(request).await?;
@@ -181,6 +190,13 @@ impl Runner {
                 .filter(|warning| warning.code != code::foreign_key_not_recovered)
                 .map(|warning| (warning.code, warning.message.clone())),
         );
+        if failure.is_none() && job.loose_foreign_keys && adds_foreign_key(&job.statement) {
+            let message = format!(
+                "The foreign keys of table '{}' are restored without validation, because foreign_key_checks was off",
+                job.table_name
+            );
+            warnings.push((code::no_referenced_row, message));
+        }
         let engine = &self.session.ctx.engine;
         for table in job.retained_tables.iter().filter(|_| failure.is_none()) {
             if engine.ddl.retains_rows(*table).await? {

@@ -72,7 +72,7 @@ async fn revert_entries(
             return Err(Error::bug("a transaction in a journal has no first entry"));
         };
         write.pop(txn)?;
-        let table = match tables.entry(changes.table) {
+        let table = match tables.entry((changes.table, changes.checks_foreign_keys)) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => new.insert((restorer_for(ctx, journal, &changes, wait).await?, Vec::new())),
         };

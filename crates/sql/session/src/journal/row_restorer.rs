@@ -16,11 +16,12 @@ use ilmenite_expr::EvalContext;
 use ilmenite_store::{Check, Timestamp, Transaction};
 use ilmenite_table::{
     DuplicateHandling, HandleMaker, OldRow, Partitioner, Row, RowChange, RowExtender, RowOutcome, TableCodec,
-    TableWriter, WriteOptions, handle_layout, handle_text, is_same_value, missing_value, row_column,
+    TableWriter, WriteOptions, handle_text, is_same_value, missing_value,
 };
 use ilmenite_types::Datum;
 
 use super::revert::SkippedRows;
+use super::row_images::{decode, decoder_of};
 
 const WRITTEN_SINCE: &str = "the row was written meanwhile";
 
@@ -55,21 +56,6 @@ pub(super) struct RowRestorer {
     retaining_codec: Option<TableCodec>,
     checks_foreign_keys: bool,
     wait: Duration,
-}
-
-fn decoder_of(table: &TableInfo) -> Result<RowDecoder> {
-    let columns = table
-        .columns
-        .iter()
-        .map(row_column)
-        .collect::<Result<Vec<_>, _>>()?;
-    Ok(RowDecoder::new(&columns, &handle_layout(table)?)?)
-}
-
-fn decode(decoder: &RowDecoder, key: &[u8], row: &Bytes) -> Result<Vec<Datum>> {
-    let mut values = Vec::new();
-    decoder.decode(row, decode_record_handle(key)?, None, &mut values)?;
-    Ok(values)
 }
 
 /// Returns whether a value of `recorded` is valid in `present`, unless it is NULL.
