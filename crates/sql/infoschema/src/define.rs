@@ -102,6 +102,7 @@ impl Table {
         filter: &'a VirtualFilter,
     ) -> BoxFuture<'a, Result<Vec<Row>>> {
         Box::pin(async move {
+            crate::freshness::check_table(ctx, self.name())?;
             if self.schema() == sys::SCHEMA {
                 sys::check_sources(ctx, self.name())?;
             }

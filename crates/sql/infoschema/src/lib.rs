@@ -23,6 +23,7 @@ mod define;
 mod digests;
 mod empty;
 mod events;
+mod freshness;
 mod hot_ranges;
 mod job_privileges;
 mod job_visibility;

@@ -42,6 +42,7 @@ pub fn run<'a>(
     sink: &'a mut dyn ResultSink,
 ) -> BoxFuture<'a, Result<StatementOutcome>> {
     Box::pin(async move {
+        crate::freshness::check_show(ctx, &show.what)?;
         let mut found = ctx.statement.until_stopped(Box::pin(rows(ctx, show))).await?;
         match &show.filter {
             Some(ShowFilter::Like(pattern)) => {

@@ -83,3 +83,36 @@ async fn sessions_lose_named_locks_and_temporary_tables_with_their_lease() {
     assert_eq!(refused(&mut staging, "SELECT * FROM staged").await, 1194);
     run(&mut staging, "DROP TEMPORARY TABLE staged").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn resumed_node_does_not_describe_an_outdated_schema() {
+    let cluster = Cluster::start(2, &[], &[&lease_arg()]).await;
+    let owner = cluster.owner(&mut cluster.nodes[0].connect().await).await;
+    let (stays, away) = (
+        &mut cluster.nodes[owner].connect().await,
+        &cluster.nodes[1 - owner],
+    );
+    run(stays, "CREATE TABLE t (a INT)").await;
+    let (mut shows, mut selects) = (away.connect().await, away.connect().await);
+    away.signal("STOP");
+    run(stays, "ALTER TABLE t ADD b INT").await;
+    // The statements wait in the sockets, so they run before the node has rejoined.
+    let (shown, selected, ()) = tokio::join!(
+        shows.query::<mysql_async::Row, _>("SHOW COLUMNS FROM t"),
+        selects
+            .query::<mysql_async::Row, _>("SELECT 1 FROM information_schema.columns WHERE TABLE_NAME = 't'"),
+        async {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            away.signal("CONT");
+        }
+    );
+    for result in [shown, selected] {
+        match result {
+            Ok(columns) => assert_eq!(columns.len(), 2),
+            Err(error) => assert!(
+                matches!(&error, mysql_async::Error::Server(it) if it.code == 8027),
+                "{error}"
+            ),
+        }
+    }
+}
