@@ -394,3 +394,19 @@ async fn orphans_of_a_file_do_not_block_its_reversal() {
     let comments = job::by_id(conn, id).await.comments;
     assert!(comments.contains("restored without validation"), "{comments}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn undo_warns_about_a_later_trigger_that_it_breaks() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(conn, "CREATE TABLE t (a INT); ALTER TABLE t RENAME COLUMN a TO b").await;
+    let id = job::newest(conn).await.id;
+    run(
+        conn,
+        "CREATE TRIGGER r BEFORE INSERT ON t FOR EACH ROW SET NEW.b = 1",
+    )
+    .await;
+    assert_eq!(control(conn, "UNDO", id).await, "successful");
+    let warnings = rows(conn, "SHOW WARNINGS").await.concat().concat();
+    assert!(warnings.contains("has broken trigger test.r"), "{warnings}");
+}

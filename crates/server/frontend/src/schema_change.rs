@@ -18,6 +18,7 @@ mod run;
 mod view;
 
 pub(crate) use definer::check_definer;
+pub(crate) use dependents::broken_objects;
 pub(crate) use job_host::SqlHost;
 pub(crate) use preview::{
     FindingKind, PreviewRow, Previewer, in_the_way, preview, warn_of_breakage, what_it_takes,

@@ -3,12 +3,14 @@
 use std::cmp::Reverse;
 
 use ilmenite_alter::{DdlError, DdlStatement, JobId, JobRequest, ScriptRun};
-use ilmenite_error::{Error, Result};
+use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_infoschema::{check_job_control, check_statement_privileges};
 use ilmenite_session::SessionContext;
 use ilmenite_session::table_locks::renames_of;
 
-use crate::schema_change::{PreviewRow, Previewer, job_settings, submit, wait_for_end, warn_of_breakage};
+use crate::schema_change::{
+    PreviewRow, Previewer, broken_objects, job_settings, submit, wait_for_end, warn_of_breakage,
+};
 use crate::script_job::{reversal_requests, source_of};
 
 /// Undoes the jobs, and returns their outcomes in the order of `ids`. The newest job is undone first, because
@@ -26,8 +28,21 @@ pub(super) async fn undo_jobs(ctx: &mut SessionContext, ids: &[JobId]) -> Result
             *result = Err(Error::from(DdlError::CannotUndo { id: *id, reason }));
             continue;
         }
+        let before = ctx.engine.catalog.view();
         *result = Box::pin(undo_job(ctx, *id)).await;
         ctx.statement.check()?;
+        if result.is_ok() {
+            // A program that was created after the change can depend on it.
+            let broken = Box::pin(broken_objects(ctx, &before, &ctx.engine.catalog.view())).await?;
+            for row in broken {
+                let message = format!(
+                    "The undo has broken {}: {}",
+                    row.change,
+                    row.info.trim_start_matches("warning: ")
+                );
+                ctx.warnings.push(WarningLevel::Warning, code::unknown, message);
+            }
+        }
         if let Err(error) = result {
             ctx.warnings.warn(error);
             failed = Some(*id);

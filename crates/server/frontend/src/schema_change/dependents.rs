@@ -42,7 +42,7 @@ struct Dependent<'a> {
 }
 
 /// Returns a row for each object of `after` that the change from `before` breaks.
-pub(super) async fn broken_objects(
+pub(crate) async fn broken_objects(
     ctx: &SessionContext,
     before: &Arc<SchemaView>,
     after: &Arc<SchemaView>,
