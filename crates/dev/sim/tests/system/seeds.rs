@@ -127,12 +127,12 @@ fn deliberate_bugs_are_detected() {
     let mut undetected = Vec::new();
     for mutation in Mutation::ALL {
         let seed = match mutation {
-            Mutation::NoReconcile => 147,
-            Mutation::NoLeaseCheck => 57,
-            Mutation::ErrorIsEmpty => 16,
+            Mutation::NoReconcile => 69,
+            Mutation::NoLeaseCheck => 15,
+            Mutation::ErrorIsEmpty => 29,
             Mutation::GapInRanges => 1,
             Mutation::LockRecordsLeft => 69,
-            Mutation::NoFencing => 2,
+            Mutation::NoFencing => 4,
             Mutation::GoesOnWriting => 24,
             Mutation::EntriesLeft => 7,
             // Random seeds rarely expose this bug, because two rows must have the same index key at a precise
