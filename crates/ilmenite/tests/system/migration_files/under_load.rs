@@ -35,7 +35,11 @@ async fn create(conn: &mut Conn) -> Vec<Vec<String>> {
     run(conn, "SET cte_max_recursion_depth = 10000").await;
     run(conn, &fill("t", row_count(), "id / 100, 0, 0")).await;
     // On a remote store, the first write waits until the locks of the large INSERT are gone.
-    run(conn, &format!("UPDATE t SET visits = 0 WHERE id = {}", row_count())).await;
+    run(
+        conn,
+        &format!("UPDATE t SET visits = 0 WHERE id = {}", row_count()),
+    )
+    .await;
     rows(conn, "SHOW CREATE TABLE t").await
 }
 

@@ -39,6 +39,7 @@ fn sources() -> String {
         crates.join("sql/infoschema/src"),
         crates.join("replication/source/src"),
         crates.join("replication/replica/src"),
+        crates.join("sql/translate/src"),
         crates.join("server/frontend/src"),
         crates.join("language/expr/src"),
         crates.join("server/server/src"),
