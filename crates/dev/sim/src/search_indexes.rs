@@ -56,7 +56,7 @@ type Entry = (u128, Bytes);
 /// Checks that every public SPATIAL and VECTOR index has the right entries for each row, and no others.
 pub(crate) fn entries_match_rows(sim: &Sim, table: &TableInfo, rows: &table::Rows) {
     let is_checked =
-        |index: &&IndexInfo| (index.spatial || index.vector.is_some()) && index.state == SchemaState::Public;
+        |index: &&IndexInfo| (index.is_spatial() || index.is_vector()) && index.state == SchemaState::Public;
     for index in table.indexes.iter().filter(is_checked) {
         let Some(mut entries) = entries_by_row(sim, table, index) else {
             return sim.violation(format!("cannot decode an entry of index {}", index.name));
@@ -64,7 +64,7 @@ pub(crate) fn entries_match_rows(sim: &Sim, table: &TableInfo, rows: &table::Row
         let mut peers = BTreeMap::new();
         for (id, (a, _)) in rows {
             let own = entries.remove(id).unwrap_or_default();
-            let is_right = match index.spatial {
+            let is_right = match index.is_spatial() {
                 true => covers_unit_square(&own, [*id, a.unwrap_or(-1)]),
                 false => is_in_its_list(&own, a.map(|a| a % VECTORS), index, &mut peers),
             };
@@ -81,7 +81,7 @@ pub(crate) fn entries_match_rows(sim: &Sim, table: &TableInfo, rows: &table::Row
                 index.name
             ));
         } else if !rows.is_empty() {
-            ilmenite_base::mark(match (index.spatial, index.vector_model()) {
+            ilmenite_base::mark(match (index.is_spatial(), index.vector_model()) {
                 (true, _) => "SPATIAL index checked",
                 (false, Some(_)) => "trained VECTOR index checked",
                 (false, None) => "untrained VECTOR index checked",

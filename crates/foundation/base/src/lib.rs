@@ -41,3 +41,9 @@ pub use notifier::{Notifier, Subscription};
 pub use prefetch::prefetch;
 pub use retry::{RetryPolicy, RetryState};
 pub use simulated::{SimulatedEnvironment, mark, simulate, take_marks};
+
+/// Returns a number with a noun that is singular or plural to match, such as `1 row` or `2 rows`.
+pub fn counted(count: impl std::fmt::Display, noun: &str) -> String {
+    let count = count.to_string();
+    format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
+}

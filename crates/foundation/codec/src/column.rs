@@ -114,9 +114,9 @@ impl ColumnCodec {
             collation,
             prefix_len: prefix_len.filter(|_| shape == ValueEncoding::Str),
             prefix_in_bytes: !is_text || field_type.charset().name == "ascii",
+            // A key that is the text itself lacks at most the trailing spaces, and only with PAD SPACE.
             needs_restoring: is_text
-                && (is_varchar || !collation.has_text_as_key())
-                && collation.name() != "utf8mb4_0900_bin",
+                && (!collation.has_text_as_key() || is_varchar && collation.is_pad_space()),
         })
     }
 

@@ -1,7 +1,7 @@
 //! Generates the collation weight files in `src/collation/weights/` from Unicode's data files.
 //!
-//! Run `cargo run -p ilmenite-types --example collation_weights -- DIRECTORY`. The directory must contain
-//! these files from <https://www.unicode.org/Public/>:
+//! Run `cargo run -p ilmenite-types --example collation_weights -- DIRECTORY`. It converts those of
+//! these files from <https://www.unicode.org/Public/> that the directory contains:
 //!
 //! | Local file name | Source |
 //! |---|---|
@@ -9,13 +9,13 @@
 //! | `allkeys-4.0.0.txt` | `UCA/4.0.0/allkeys-4.0.0.txt` |
 //! | `allkeys-5.2.0.txt` | `UCA/5.2.0/allkeys.txt` |
 //! | `allkeys-9.0.0.txt` | `UCA/9.0.0/allkeys.txt` |
+//! | `allkeys-14.0.0.txt` | `UCA/14.0.0/allkeys.txt` |
 //!
 //! The output must never change, because stored index keys are built from these weights. A test in the
 //! library verifies their hash.
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::path::Path;
 
 use ilmenite_types::uvarint::write_uvarint;
 
@@ -24,30 +24,49 @@ type Level = BTreeMap<u32, Vec<u16>>;
 
 /// The maximum number of collation elements that MySQL keeps per character.
 const MAX_ELEMENTS: usize = 8;
+/// The first of the surrogate code points that stand for the contractions.
+const FIRST_CONTRACTION: u32 = 0xd800;
+const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/collation/weights");
 
 fn main() -> Result<(), Box<dyn Error>> {
     let from = std::env::args()
         .nth(1)
         .ok_or("usage: collation_weights DIRECTORY (the directory that contains the Unicode data files)")?;
-    let read = |name: &str| {
-        let path = Path::new(&from).join(name);
-        std::fs::read_to_string(&path).map_err(|e| format!("{}: {e}", path.display()))
-    };
     write("latin1_general", &latin1_general(false))?;
     write("latin1_general_cs", &latin1_general(true))?;
-    let letters = Letters::read(&read("UnicodeData-3.0.0.txt")?)?;
-    write("general", &letters.general()?)?;
-    write("latin1_swedish", &letters.latin1_swedish()?)?;
-    // For UCA 4.0.0, a character with more than `MAX_ELEMENTS` elements is treated as unlisted.
-    let mut oldest = elements(&read("allkeys-4.0.0.txt")?)?;
-    oldest.retain(|c, elements| *c <= 0xffff && elements.len() <= MAX_ELEMENTS);
-    write("uca_4_0_0", &level(&oldest, 0))?;
-    write("uca_5_2_0", &level(&elements(&read("allkeys-5.2.0.txt")?)?, 0))?;
-    let newest = elements(&read("allkeys-9.0.0.txt")?)?;
-    write("uca_9_0_0_primary", &level(&newest, 0))?;
-    write("uca_9_0_0_secondary", &level(&newest, 1))?;
-    write("uca_9_0_0_tertiary", &level(&newest, 2))?;
+    for file in std::fs::read_dir(from)? {
+        let file = file?;
+        let read = || std::fs::read_to_string(file.path());
+        match file.file_name().to_str().unwrap_or_default() {
+            "UnicodeData-3.0.0.txt" => {
+                let letters = Letters::read(&read()?)?;
+                write("general", &letters.general()?)?;
+                write("latin1_swedish", &letters.latin1_swedish()?)?;
+            }
+            "allkeys-4.0.0.txt" => {
+                // For UCA 4.0.0, a character with more than `MAX_ELEMENTS` elements is treated as unlisted.
+                let mut oldest = elements(&read()?)?.0;
+                oldest.retain(|c, elements| *c <= 0xffff && elements.len() <= MAX_ELEMENTS);
+                write("uca_4_0_0", &level(&oldest, 0))?;
+            }
+            "allkeys-5.2.0.txt" => write("uca_5_2_0", &level(&elements(&read()?)?.0, 0))?,
+            "allkeys-9.0.0.txt" => write_levels("uca_9_0_0", &elements(&read()?)?.0)?,
+            "allkeys-14.0.0.txt" => {
+                let (mut elements, contractions) = elements(&read()?)?;
+                let lines = String::from_iter(contractions.keys().map(|text| format!("{text}\n")));
+                std::fs::write(format!("{DIRECTORY}/uca_14_0_0_contractions.txt"), lines)?;
+                elements.extend((FIRST_CONTRACTION..).zip(contractions.into_values()));
+                write_levels("uca_14_0_0", &elements)?;
+            }
+            _ => {}
+        }
+    }
     Ok(())
+}
+
+fn write_levels(name: &str, elements: &Elements) -> Result<(), Box<dyn Error>> {
+    let mut levels = ["primary", "secondary", "tertiary"].into_iter().enumerate();
+    levels.try_for_each(|(at, suffix)| write(&format!("{name}_{suffix}"), &level(elements, at)))
 }
 
 const SHARP_S: u32 = 0xdf;
@@ -181,17 +200,19 @@ fn latin1_general(by_case: bool) -> Level {
 /// The collation elements of each character.
 type Elements = BTreeMap<u32, Vec<[u16; 3]>>;
 
-/// Parses the collation elements of single characters. Contractions are skipped, because MySQL uses them only
-/// for some languages.
-fn elements(allkeys: &str) -> Result<Elements, Box<dyn Error>> {
-    let mut all = BTreeMap::new();
+type Contractions = BTreeMap<String, Vec<[u16; 3]>>;
+
+/// Parses the collation elements of single characters, and those of contractions.
+fn elements(allkeys: &str) -> Result<(Elements, Contractions), Box<dyn Error>> {
+    let (mut all, mut contractions) = (Elements::new(), Contractions::new());
     for line in allkeys.lines().filter(|line| !line.starts_with(['#', '@', '%'])) {
         let Some((characters, rest)) = line.split_once(';') else {
             continue;
         };
-        let Ok(c) = hex(characters.trim()) else {
-            continue;
-        };
+        let points = characters
+            .split_whitespace()
+            .map(hex)
+            .collect::<Result<Vec<_>, _>>()?;
         let mut elements = Vec::new();
         for element in rest
             .split('[')
@@ -206,9 +227,12 @@ fn elements(allkeys: &str) -> Result<Elements, Box<dyn Error>> {
             }
             elements.push(levels);
         }
-        all.insert(c, elements);
+        match points[..] {
+            [c] => all.insert(c, elements),
+            _ => contractions.insert(points.into_iter().filter_map(char::from_u32).collect(), elements),
+        };
     }
-    Ok(all)
+    Ok((all, contractions))
 }
 
 fn level(elements: &Elements, at: usize) -> Level {
@@ -263,7 +287,7 @@ fn write(name: &str, level: &Level) -> Result<(), Box<dyn Error>> {
         put_change(weight, &mut last, &mut out);
         last = run[run.len() - 1];
     }
-    let path = format!("{}/src/collation/weights/{name}.bin", env!("CARGO_MANIFEST_DIR"));
+    let path = format!("{DIRECTORY}/{name}.bin");
     std::fs::write(&path, &out)?;
     println!("{path}: {} characters, {} bytes", level.len(), out.len());
     Ok(())

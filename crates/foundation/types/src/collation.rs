@@ -9,6 +9,7 @@
 //!   the weights of versions 4.0.0, 5.2.0 and 9.0.0. They compare base letters first, then accents (`as`) and
 //!   case (`cs`) if the name says so. As in MySQL, there are no contractions, and a character has at most
 //!   eight collation elements.
+//! - MariaDB's `uca1400` collations use version 14.0.0, with its contractions (`uca_14.rs`).
 //! - Language-specific collations tailor `unicode_ci` or `0900_ai_ci` to a language's alphabet
 //!   (`tailored.rs`).
 //! - The collations of code pages, such as `latin2` and `sjis`, have one weight per byte (`byte_weights.rs`).
@@ -33,9 +34,11 @@ mod charset;
 mod code_page;
 mod legacy_weights;
 mod list;
+mod mariadb;
 mod tailored;
 #[cfg(test)]
 mod tests;
+mod uca_14;
 mod weights;
 
 use std::cmp::Ordering;
@@ -43,6 +46,7 @@ use std::fmt;
 
 use parking_lot::Mutex;
 
+use crate::FixedBinaryType;
 use chars::without_common;
 pub use charset::Charset;
 use charset::CharsetEncoding;
@@ -82,13 +86,25 @@ impl Collation {
             Some(rest) => format!("utf8mb3_{rest}"),
             None => lower,
         };
-        ALL.iter().find(|i| i.name == wanted).map(Collation)
+        Collation::all().find(|collation| collation.name() == wanted)
+    }
+
+    /// Works like `by_name`, but also accepts a `uca1400` name without its prefix, which is then `charset`.
+    pub fn by_name_in(name: &str, charset: &Charset) -> Option<Collation> {
+        let is_short = name
+            .get(..8)
+            .is_some_and(|start| start.eq_ignore_ascii_case("uca1400_"));
+        match is_short {
+            true => Collation::by_name(&format!("{}_{name}", charset.name)),
+            false => Collation::by_name(name),
+        }
     }
 
     /// Returns the collation named in a stored schema, or a placeholder if this release does not implement
     /// it.
     pub fn stored(charset: &str, name: &str) -> Collation {
-        if let Some(known) = Collation::by_name(name) {
+        let of_type = || mariadb::OF_TYPES.iter().find(|i| i.name == name).map(Collation);
+        if let Some(known) = Collation::by_name(name).or_else(of_type) {
             return known;
         }
         let mut unknown = UNKNOWN.lock();
@@ -123,12 +139,30 @@ impl Collation {
 
     /// Looks up a collation by its id in the MySQL protocol.
     pub fn by_id(id: u16) -> Option<Collation> {
-        ALL.iter().find(|i| i.id == id).map(Collation)
+        Collation::all().find(|collation| collation.id() == id)
     }
 
     /// Returns all supported collations.
     pub fn all() -> impl Iterator<Item = Collation> {
-        ALL.iter().map(Collation)
+        ALL.iter().chain(&*mariadb::ALL).map(Collation)
+    }
+
+    /// Returns whether MySQL lacks this collation, or the type that it belongs to.
+    pub fn is_mariadbs(self) -> bool {
+        self.0.id >= mariadb::FIRST_ID
+    }
+
+    pub(crate) fn of_fixed_binary(kind: FixedBinaryType) -> Collation {
+        Collation(&mariadb::OF_TYPES[kind as usize])
+    }
+
+    /// Returns the type whose values this collation orders, if it is not an ordinary collation.
+    #[inline]
+    pub fn fixed_binary(self) -> Option<FixedBinaryType> {
+        match self.0.order {
+            CollationOrder::FixedBinary(kind) => Some(kind),
+            _ => None,
+        }
     }
 
     /// Returns the variant of this collation that uses the legacy weights of data format 1, or the collation
@@ -148,10 +182,12 @@ impl Collation {
             | (CollationOrder::FirstGeneral, CollationOrder::FirstGeneral)
             | (CollationOrder::FirstUnicode, CollationOrder::FirstUnicode) => true,
             (CollationOrder::Encoded, CollationOrder::Encoded) => self.charset() == other.charset(),
-            (CollationOrder::Weights(a), CollationOrder::Weights(b)) => {
+            (CollationOrder::Weights(a), CollationOrder::Weights(b))
+            | (CollationOrder::Uca14(a), CollationOrder::Uca14(b)) => {
                 a.len() == b.len() && a.iter().zip(b).all(|(a, b)| std::ptr::eq(*a, *b))
             }
-            (CollationOrder::WeightedBytes(..), CollationOrder::WeightedBytes(..)) => self == other,
+            (CollationOrder::FixedBinary(_), _)
+            | (CollationOrder::WeightedBytes(..), CollationOrder::WeightedBytes(..)) => self == other,
             _ => false,
         };
         same_order && self.0.pad_space == other.0.pad_space
@@ -220,6 +256,11 @@ impl Collation {
             CollationOrder::Bytes | CollationOrder::Unknown => out.extend_from_slice(text),
             CollationOrder::Encoded => out.extend_from_slice(&self.0.charset.encode(text)),
             CollationOrder::Weights(levels) => weights::sort_key(levels, text, out),
+            CollationOrder::Uca14(levels) => uca_14::sort_key(levels, self.0.pad_space, text, out),
+            CollationOrder::FixedBinary(kind) => match kind.sort_key(text) {
+                Some(key) => out.extend_from_slice(&key),
+                None => out.extend([0xff; 17].iter().chain(text)),
+            },
             CollationOrder::WeightedBytes(page, weights) => out.extend(weights.of(page, text)),
             CollationOrder::FirstGeneral => legacy_weights::general_key(text, out),
             CollationOrder::FirstUnicode => legacy_weights::unicode_key(text, out),
@@ -237,8 +278,27 @@ impl Collation {
     ///   less than the key of "Dear\t", although the whole string is greater.
     pub fn least_key(self, text: &[u8], len: usize, or_after: bool, out: &mut Vec<u8>) {
         let padded = self.0.pad_space;
-        if let CollationOrder::Weights(levels) = self.0.order {
-            return weights::least_key(levels, (text, len), or_after, padded, out);
+        match self.0.order {
+            CollationOrder::Weights(levels) => {
+                return weights::least_key(
+                    levels[0],
+                    levels[0].weights(text).take(len),
+                    or_after,
+                    padded,
+                    out,
+                );
+            }
+            CollationOrder::Uca14(levels) => {
+                return weights::least_key(
+                    levels[0],
+                    uca_14::certain_weights(text).take(len),
+                    or_after,
+                    padded,
+                    out,
+                );
+            }
+            CollationOrder::FixedBinary(_) => return,
+            _ => {}
         }
         let below_space = text.iter().position(|byte| *byte < b' ');
         let end = below_space.filter(|_| padded && or_after);
@@ -247,8 +307,14 @@ impl Collation {
 
     pub fn compare(self, a: &[u8], b: &[u8]) -> Ordering {
         let (a, b) = (self.trimmed(a), self.trimmed(b));
-        if let CollationOrder::Bytes | CollationOrder::Unknown = self.0.order {
-            return a.cmp(b);
+        match self.0.order {
+            CollationOrder::Bytes | CollationOrder::Unknown => return a.cmp(b),
+            CollationOrder::Uca14(levels) => return uca_14::compare(levels, self.0.pad_space, a, b),
+            CollationOrder::FixedBinary(kind) => {
+                let key = |text| kind.sort_key(text).ok_or(text);
+                return key(a).cmp(&key(b));
+            }
+            _ => {}
         }
         let (a, b) = without_common(a, b);
         match self.0.order {
@@ -289,7 +355,8 @@ impl Collation {
             CollationOrder::Bytes | CollationOrder::Encoded | CollationOrder::Unknown => {
                 u64::from(u32::from(c))
             }
-            CollationOrder::Weights(levels) => weights::class(levels, text),
+            CollationOrder::Weights(levels) | CollationOrder::Uca14(levels) => weights::class(levels, text),
+            CollationOrder::FixedBinary(_) => u64::from(c.to_ascii_lowercase()),
             CollationOrder::WeightedBytes(page, weights) => {
                 let weights = weights.of_character(page, c);
                 weights.fold(1, |class, weight| class << 8 | u64::from(weight))

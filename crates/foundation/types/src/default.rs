@@ -36,11 +36,14 @@ impl Datum {
             TypeCode::Bit => Datum::Bit(0),
             TypeCode::Json => Datum::Json(Json::null()),
             TypeCode::Null => Datum::Null,
+
             // A BINARY(n) value is always n bytes long.
             TypeCode::String if ty.is_binary_string() => {
                 Datum::Bytes(vec![0; usize::try_from(ty.flen).unwrap_or(1)].into())
             }
-            _ => Datum::Bytes(Bytes::new()),
+            _ => ty.fixed_binary().map_or(Datum::Bytes(Bytes::new()), |kind| {
+                Datum::text(kind.zero().to_string())
+            }),
         }
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::FixedBinaryType;
 use crate::{BlobSubtype, Charset, Collation};
 
 /// A column's type code. It is the MySQL protocol's number for the type, which TiDB's schema JSON also
@@ -331,6 +332,10 @@ impl FieldType {
         self.is_string() && self.collation.is_binary()
     }
 
+    pub fn fixed_binary(&self) -> Option<FixedBinaryType> {
+        self.collation.fixed_binary()
+    }
+
     /// Returns the minimum and maximum of an integer type. For other types, returns the range of BIGINT.
     pub fn integer_range(&self) -> (i64, u64) {
         let bits = match self.tp {
@@ -357,6 +362,7 @@ impl FieldType {
         if self.is_string() && other.is_string() {
             return self.charset().holds_all_of(other.charset())
                 && self.has_room_of(other)
+                && self.fixed_binary() == other.fixed_binary()
                 && self.subtype_holds_all_of(other);
         }
         if self.tp != other.tp || (self.is_unsigned() && !other.is_unsigned()) {
@@ -454,6 +460,20 @@ impl FieldType {
 
     pub fn is_time(&self) -> bool {
         matches!(self.tp, TypeCode::Date | TypeCode::DateTime | TypeCode::Timestamp)
+    }
+}
+
+impl FixedBinaryType {
+    pub fn field_type(self) -> FieldType {
+        FieldType {
+            flen: match self {
+                Self::Uuid => 36,
+                Self::Inet4 => 15,
+                Self::Inet6 => 39,
+            },
+            collation: Collation::of_fixed_binary(self),
+            ..FieldType::new(TypeCode::String)
+        }
     }
 }
 

@@ -7,6 +7,7 @@
 //! - [`Column`]: a vector of values, for vectorized execution
 //! - [`FieldType`]: the type of a column or expression
 //! - [`BlobSubtype`]: the geometry and VECTOR types
+//! - [`FixedBinaryType`]: the types UUID, INET4 and INET6
 //! - `decimal`: exact decimals of up to 65 digits
 //! - `time`: dates, times, durations and time zones
 //! - `json`: JSON documents in TiDB's binary format, and JSON paths
@@ -21,6 +22,7 @@ pub mod decimal;
 mod default;
 mod error;
 mod field_type;
+mod fixed_binary;
 pub mod json;
 pub mod rounding;
 mod shortest_digits;
@@ -36,6 +38,7 @@ pub use decimal::{Decimal, ParsedDecimal};
 pub use default::default_bytes;
 pub use error::{Error, Result};
 pub use field_type::{FieldFlags, FieldType, TypeCode};
+pub use fixed_binary::{FixedBinary, FixedBinaryType, parse_ipv4};
 pub use json::{ArrayIndex, Json, JsonKind, JsonPath, JsonRef, JsonTree, PathLeg};
 pub use text::{format_double, format_double_within, format_float};
 pub use time::{

@@ -4,5 +4,6 @@ pub(crate) mod call;
 mod concat;
 mod input;
 pub(crate) mod key;
+pub(crate) mod results;
 pub(crate) mod state;
 mod two_phase;

@@ -3,10 +3,9 @@
 
 mod blob_subtype;
 
-use ilmenite_types::{Charset, Collation, FieldFlags, FieldType, TypeCode};
-
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{CharsetOptions, DataType, TypeName};
+use ilmenite_types::{Charset, Collation, FieldFlags, FieldType, TypeCode};
 
 /// The maximum length of a VARCHAR or VARBINARY value, in bytes.
 const MAX_VARCHAR_BYTES: u64 = 65535;
@@ -35,8 +34,9 @@ fn collation_of(
     let charset = charset
         .map(|name| Charset::by_name(name).ok_or_else(|| Error::unknown_charset(name)))
         .transpose()?;
+    let named = |name| Collation::by_name_in(name, charset.unwrap_or(defaults.inherited.charset()));
     let collation = collate
-        .map(|name| Collation::by_name(name).ok_or_else(|| Error::unknown_collation(name)))
+        .map(|name| named(name).ok_or_else(|| Error::unknown_collation(name)))
         .transpose()?;
     match (charset, collation) {
         // A schema written by an older version may name a collation that is no longer supported.
@@ -58,6 +58,9 @@ pub fn field_type(column: &str, data_type: &DataType, defaults: CollationDefault
     if let Some(mut ft) = blob_subtype::blob_subtype(column, data_type)? {
         ft.flags.set(FieldFlags::BLOB, true);
         return Ok(ft);
+    }
+    if let T::FixedBinary(kind) = data_type.name {
+        return Ok(kind.field_type());
     }
     let (name, length) = (name_of(data_type), data_type.length);
     let tp = type_code(column, name, data_type, defaults)?;
@@ -200,7 +203,7 @@ fn type_code(
         T::DateTime => TypeCode::DateTime,
         T::Timestamp => TypeCode::Timestamp,
         T::Year => TypeCode::Year,
-        T::Char | T::Binary => TypeCode::String,
+        T::Char | T::Binary | T::FixedBinary(_) => TypeCode::String,
         T::Varchar | T::Varbinary => TypeCode::Varchar,
         T::TinyText | T::TinyBlob => TypeCode::TinyBlob,
         T::MediumText | T::MediumBlob => TypeCode::MediumBlob,

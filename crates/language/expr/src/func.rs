@@ -22,7 +22,7 @@ mod spatial;
 pub(crate) mod string;
 mod string_types;
 mod time;
-mod vector;
+pub(crate) mod vector;
 pub(crate) mod xml;
 
 use std::collections::HashMap;
@@ -90,7 +90,14 @@ pub(crate) fn is_extension(name: &str) -> bool {
         .chain(spatial::analysis::FUNCTIONS)
         .map(|def| def.name);
     names
-        .chain(["TIDB_VERSION"])
+        .chain([
+            "TIDB_VERSION",
+            "UUID_V4",
+            "UUID_V7",
+            "ST_TOUCHES",
+            "ST_CROSSES",
+            "ST_OVERLAPS",
+        ])
         .any(|known| known.eq_ignore_ascii_case(name))
 }
 

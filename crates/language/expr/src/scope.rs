@@ -62,6 +62,11 @@ pub trait Scope {
     /// 1054 if the name is unknown, or 1052 if it is ambiguous.
     fn column(&mut self, name: &ColumnName<'_>) -> Result<Expr>;
 
+    /// Returns the distance of a VECTOR index on `column`, if that is a column of a table.
+    fn indexed_metric(&self, _column: &Expr) -> Option<ilmenite_vector::Metric> {
+        None
+    }
+
     /// Resolves `VALUES(col)` in ON DUPLICATE KEY UPDATE to the slot of the value that would have been
     /// inserted.
     fn inserted_value(&mut self, name: &ColumnName<'_>) -> Result<Expr> {

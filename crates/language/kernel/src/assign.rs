@@ -3,6 +3,7 @@
 mod blob_subtype;
 mod enum_set;
 pub mod fast_path;
+mod fixed_binary;
 
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
@@ -71,9 +72,10 @@ pub fn convert_for_column(
         TypeCode::Bit => to.bits(&value),
         TypeCode::Json => to.json(value, from),
         TypeCode::Null => Ok(Datum::Null),
-        _ => match target.subtype {
-            Some(subtype) => to.of_subtype(subtype, value, from),
-            None => to.text(value, from),
+        _ => match (target.subtype, target.fixed_binary()) {
+            (Some(subtype), _) => to.of_subtype(subtype, value, from),
+            (_, Some(kind)) => to.fixed_binary(kind, &value, from),
+            _ => to.text(value, from),
         },
     }
 }
@@ -534,6 +536,9 @@ impl ColumnConverter<'_> {
 
     fn text(&self, value: Datum, from: &FieldType) -> Result<Datum> {
         let mut text = match value {
+            Datum::Bytes(_) if from.fixed_binary().is_some() && self.ty.collation.is_binary() => {
+                value::binary_of(&value, from)
+            }
             Datum::Bytes(text) => text,
             other => self.text_of(&other, from)?,
         };

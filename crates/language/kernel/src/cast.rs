@@ -5,7 +5,9 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
 use ilmenite_types::rounding::{round_fraction, round_scaled};
-use ilmenite_types::{Charset, DateFlags, Datum, Decimal, FieldType, Json, Time, TimeKind, TypeCode};
+use ilmenite_types::{
+    Charset, DateFlags, Datum, Decimal, FieldType, FixedBinaryType, Json, Time, TimeKind, TypeCode,
+};
 
 use crate::assign::convert_for_column;
 use crate::context::{EvalContext, StatementFacts};
@@ -56,6 +58,7 @@ pub enum CastTarget {
         name: String,
         ty: Box<FieldType>,
     },
+    FixedBinary(FixedBinaryType),
     /// A binary string. `CAST(… AS BINARY(n))` pads it with zero bytes to `length`.
     Binary {
         length: Option<usize>,
@@ -121,6 +124,7 @@ impl CastTarget {
             | CastTarget::ShownDouble { .. }
             | CastTarget::ShownFloat { .. } => "DOUBLE".into(),
             CastTarget::Float => "FLOAT".into(),
+            CastTarget::FixedBinary(kind) => kind.name().to_uppercase(),
             CastTarget::Decimal { precision, scale } => format!("DECIMAL({precision},{scale})"),
             CastTarget::Char { length, .. } => with("CHAR", *length),
             CastTarget::Text { .. } | CastTarget::Escaped => "CHAR".into(),
@@ -166,10 +170,13 @@ impl CastTarget {
             EvalType::Duration => CastTarget::Duration { fsp },
             EvalType::Json => CastTarget::JsonValue,
             EvalType::String if ty.collation.is_binary() => CastTarget::Binary { length: None },
-            EvalType::String => CastTarget::Char {
-                length: None,
-                charset: ty.charset(),
-            },
+            EvalType::String => ty.fixed_binary().map_or(
+                CastTarget::Char {
+                    length: None,
+                    charset: ty.charset(),
+                },
+                CastTarget::FixedBinary,
+            ),
         }
     }
 }
@@ -226,7 +233,11 @@ pub fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalContext)
         CastTarget::Text { charset } => to_valid_text(&value::text_of(x, from), charset)?,
         CastTarget::Escaped => ctx.made(Datum::Bytes(escape_invalid(value::text_of(x, from))))?,
         CastTarget::Column { name, ty } => to_column(x, from, ty, name, ctx)?,
-        CastTarget::Binary { length } => to_binary(value::bytes_of(x, from), *length, ctx)?,
+        CastTarget::Binary { length } => to_binary(value::binary_of(x, from), *length, ctx)?,
+        CastTarget::FixedBinary(kind) => value::to_fixed_binary(x, from, *kind).unwrap_or_else(|| {
+            ctx.warn(Error::incorrect_time(kind.name(), show(x)));
+            Datum::Null
+        }),
         CastTarget::Time { kind, fsp } => {
             let flags = match x {
                 // A value that is already temporal, such as one read from a column, may be a zero date in any

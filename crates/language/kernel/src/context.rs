@@ -197,8 +197,9 @@ pub trait Sequences: Send + Sync {
     fn next(self: Arc<Self>, name: [String; 2]) -> SequenceFuture;
     /// Returns the last value that this session took from the sequence, or NULL if it has taken none.
     fn last(&self, name: [String; 2]) -> Result<Datum>;
-    /// Advances the sequence to `value`. Returns NULL if the sequence is already past that value.
-    fn set(self: Arc<Self>, name: [String; 2], value: i64) -> SequenceFuture;
+    /// Advances the sequence to `value`, which is its next value unless it `is_used`. Returns NULL if the sequence is
+    /// already past that value.
+    fn set(self: Arc<Self>, name: [String; 2], value: i64, is_used: bool) -> SequenceFuture;
 }
 
 pub type SequenceFuture = Pin<Box<dyn Future<Output = Result<Datum>> + Send>>;

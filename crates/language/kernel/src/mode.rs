@@ -104,6 +104,11 @@ impl SqlMode {
     pub fn is_strict(self) -> bool {
         self.has(Self::STRICT_TRANS_TABLES | Self::STRICT_ALL_TABLES)
     }
+
+    /// Returns whether this is the mode that dump programs set. It allows what only MariaDB's dumps contain.
+    pub fn loads_dump(self) -> bool {
+        self.has(Self::NO_AUTO_VALUE_ON_ZERO) && !self.is_strict()
+    }
 }
 
 impl Default for SqlMode {

@@ -300,8 +300,21 @@ pub fn common(types: &[&FieldType]) -> FieldType {
     ascii(flen)
 }
 
-/// Returns the common type if all `types` are geometries, or all are vectors.
+/// Returns the common type if all `types` are geometries, vectors, UUIDs or addresses. Strings convert to the
+/// last two.
 fn common_subtype(types: &[&FieldType]) -> Option<FieldType> {
+    if let Some(kind) = types
+        .iter()
+        .filter_map(|ty| ty.fixed_binary())
+        .max_by_key(|kind| kind.size())
+    {
+        let is_uuid = |kind| kind == ilmenite_types::FixedBinaryType::Uuid;
+        let converts = |ty: &&FieldType| {
+            ty.fixed_binary()
+                .map_or(ty.is_string(), |own| is_uuid(own) == is_uuid(kind))
+        };
+        return types.iter().all(converts).then(|| kind.field_type());
+    }
     if let Some(kind) = types[0].geometry_type() {
         let is_uniform = types.iter().all(|ty| ty.subtype == types[0].subtype);
         let kind = if is_uniform { kind } else { GeometryType::Geometry };

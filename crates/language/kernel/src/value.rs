@@ -1,10 +1,12 @@
 //! Implicit conversions between value types, and the warnings that they raise.
 
+mod fixed_binary;
 pub mod json;
 mod number;
 mod text;
 mod time;
 
+pub use fixed_binary::{binary_of, to_fixed_binary};
 pub use number::{
     bits_of_bytes, double_prefix, exact_number, to_bits, to_decimal, to_f64, to_i64, to_i128, truth,
 };

@@ -155,6 +155,13 @@ fn one_action(c: &mut Cursor, actions: &mut Vec<AlterAction>, online: &mut Onlin
         })?)
     } else if online_option(c, online)? {
         return Ok(());
+    } else if c.words(&["SET", "TIFLASH", "REPLICA"]) {
+        c.unsigned()?;
+        if c.words(&["LOCATION", "LABELS"]) {
+            c.list(Cursor::string)?;
+        }
+        c.ignore("SET TIFLASH REPLICA");
+        return Ok(());
     } else if c.any_word(&["DISCARD", "IMPORT"]).is_some() {
         c.skip_rest();
         AlterAction::Unsupported("tablespaces")

@@ -1,6 +1,6 @@
 //! Parses column definitions and data types.
 
-use ilmenite_types::GeometryType;
+use ilmenite_types::{FixedBinaryType, GeometryType};
 
 use super::ast::*;
 use super::canonical::expression_text;
@@ -70,7 +70,7 @@ fn auto_random(c: &mut Cursor) -> Parse<AutoRandomDef> {
 }
 
 fn attribute(c: &mut Cursor, column: &mut ColumnDef) -> Parse<bool> {
-    c.source_compression();
+    compression(c);
     if c.words(&["NOT", "NULL"]) {
         column.nullable = Some(false);
     } else if c.word("NULL") {
@@ -120,7 +120,7 @@ fn attribute(c: &mut Cursor, column: &mut ColumnDef) -> Parse<bool> {
     } else if c.words(&["GENERATED", "ALWAYS", "AS"]) || c.word("AS") {
         column.generated = Some(GeneratedDef {
             expression: in_parentheses(c)?,
-            stored: c.mariadb_words(&["PERSISTENT"]) || c.any_word(&["VIRTUAL", "STORED"]) == Some("STORED"),
+            stored: c.word("PERSISTENT") || c.any_word(&["VIRTUAL", "STORED"]) == Some("STORED"),
         });
     } else if c.word("REFERENCES") {
         let key = ForeignKeyDef {
@@ -278,7 +278,6 @@ fn type_name(c: &mut Cursor) -> Parse<TypeName> {
         ("ENUM", Enum),
         ("SET", Set),
         ("JSON", Json),
-        ("VECTOR", Vector),
         ("GEOMETRYCOLLECTION", Geometry(GeometryType::GeomCollection)),
     ];
     for (word, name) in NAMES {
@@ -286,10 +285,25 @@ fn type_name(c: &mut Cursor) -> Parse<TypeName> {
             return Ok(*name);
         }
     }
+    if c.word("VECTOR") {
+        return vector_element(c).map(|()| Vector);
+    }
+    if let Some(kind) = FixedBinaryType::ALL.into_iter().find(|kind| c.word(kind.name())) {
+        return Ok(FixedBinary(kind));
+    }
     match GeometryType::ALL.into_iter().find(|kind| c.word(kind.name())) {
         Some(kind) => Ok(Geometry(kind)),
         None => c.stop(),
     }
+}
+
+/// Parses TiDB's optional `<FLOAT>` after VECTOR.
+pub(crate) fn vector_element(c: &mut Cursor) -> Parse<()> {
+    if c.symbol(Symbol::Lt) {
+        c.expect_any_word(&["FLOAT", "FLOAT4"])?;
+        c.expect(Symbol::Gt)?;
+    }
+    Ok(())
 }
 
 pub(crate) fn data_type(c: &mut Cursor) -> Parse<DataType> {
@@ -311,7 +325,12 @@ pub(crate) fn data_type(c: &mut Cursor) -> Parse<DataType> {
             found.members = c.list(Cursor::string_or_hex)?;
             c.expect(Symbol::RParen)?;
         }
-        TypeName::Date | TypeName::Json | TypeName::Serial | TypeName::Bool | TypeName::Geometry(_) => {}
+        TypeName::Date
+        | TypeName::Json
+        | TypeName::Serial
+        | TypeName::Bool
+        | TypeName::Geometry(_)
+        | TypeName::FixedBinary(_) => {}
         _ => {
             if c.symbol(Symbol::LParen) {
                 found.length = Some(c.unsigned()?);
@@ -351,7 +370,7 @@ pub(crate) fn data_type(c: &mut Cursor) -> Parse<DataType> {
             | TypeName::Set
     );
     loop {
-        c.source_compression();
+        compression(c);
         if numeric && c.word("UNSIGNED") {
             found.unsigned = true;
         } else if numeric && c.word("SIGNED") {
@@ -371,6 +390,18 @@ pub(crate) fn data_type(c: &mut Cursor) -> Parse<DataType> {
             found.charset = Some("binary".into());
         } else {
             return Ok(found);
+        }
+    }
+}
+
+/// Parses MariaDB's `[COMPRESSED [= method]]`, which does not affect a column's values.
+fn compression(c: &mut Cursor) {
+    if c.word("COMPRESSED") {
+        if c.mode.source.is_none() {
+            c.ignore("COMPRESSED");
+        }
+        if c.symbol(Symbol::Eq) {
+            c.skip(1);
         }
     }
 }

@@ -141,10 +141,10 @@ fn index_parts(c: &mut Cursor, index: &mut IndexDef) -> Parse<()> {
 
 /// Parses an index's optional visibility, and returns whether it is invisible.
 pub(crate) fn invisibility(c: &mut Cursor) -> Option<bool> {
-    if c.word("VISIBLE") || c.mariadb_words(&["NOT", "IGNORED"]) {
+    if c.word("VISIBLE") || c.words(&["NOT", "IGNORED"]) {
         return Some(false);
     }
-    (c.word("INVISIBLE") || c.mariadb_words(&["IGNORED"])).then_some(true)
+    (c.word("INVISIBLE") || c.word("IGNORED")).then_some(true)
 }
 
 fn index_options(c: &mut Cursor, index: &mut IndexDef) -> Parse<()> {
@@ -171,6 +171,11 @@ fn index_options(c: &mut Cursor, index: &mut IndexDef) -> Parse<()> {
             index.clustered = Some(clustered);
         } else if c.peek_word("GLOBAL") || c.peek_word("LOCAL") {
             index.global = column::global(c);
+        } else if c
+            .any_word(&["ADD_COLUMNAR_REPLICA_ON_DEMAND", "ADD_TIFLASH_ON_DEMAND"])
+            .is_some()
+        {
+            c.ignore("ADD_COLUMNAR_REPLICA_ON_DEMAND");
         } else if c.word("WHERE") {
             index.condition = Some(expression_text(&c.expr()?));
         } else if !vector_option(c, index)? {

@@ -54,6 +54,7 @@ mod index;
 mod lexer;
 mod literal;
 mod load_data;
+mod mariadb_features;
 mod migration;
 mod options;
 mod parsed;

@@ -100,6 +100,7 @@ fn switch_options(c: &mut Cursor, is_cut_over: bool) -> Parse<SwitchOptions> {
     options(c, |option| {
         match option.name.as_str() {
             "advertise" if is_cut_over => switch.advertise = Some(option.text(1..)?),
+            "accept_differences" if is_cut_over => switch.accept_differences = option.flag()?,
             "no_reverse" if is_cut_over => switch.no_reverse = option.flag()?,
             "trusted_accounts" if is_cut_over => switch.trusted_accounts = Some(option.text(1..)?),
             "timeout" => switch.timeout_seconds = Some(option.number(1)?.unsigned_abs()),

@@ -12,6 +12,9 @@ pub(crate) fn sequence(c: &mut Cursor, alter: bool) -> Parse<Ddl> {
         false => c.if_not_exists(),
     };
     let name = c.table_name()?;
+    if c.peek_word("AS") {
+        return Err(ilmenite_error::Error::not_supported_yet("sequences of other types than BIGINT").into());
+    }
     let mut options = SequenceOptions::default();
     while !c.at_end() {
         option(c, &name.name, &mut options, alter)?;

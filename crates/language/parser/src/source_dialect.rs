@@ -8,7 +8,7 @@ use crate::cursor::{Cursor, Parse};
 use crate::lexer::{LexMode, tokenize};
 use crate::source_clauses::{SourceClauses, SourceDialect};
 use crate::syntax_error::{failure_error, syntax_error};
-use crate::token::{Symbol, Token};
+use crate::token::Token;
 use crate::{statement, stored_programs};
 
 /// Parses one statement in the dialect `mode.source`. After a failure, the clauses are those before the error.
@@ -65,13 +65,6 @@ impl Cursor<'_> {
             self.skip(1);
         } else {
             self.mariadb_words(&["NOWAIT"]);
-        }
-    }
-
-    /// Parses `[COMPRESSED [= method]]`, which does not affect a column's values.
-    pub(crate) fn source_compression(&mut self) {
-        if self.mariadb_words(&["COMPRESSED"]) && self.symbol(Symbol::Eq) {
-            self.skip(1);
         }
     }
 }

@@ -34,6 +34,17 @@ pub enum Statement {
     Delete(Box<Delete>),
 }
 
+impl Statement {
+    pub fn has_result_set(&self) -> bool {
+        match self {
+            Statement::Query(_) => true,
+            Statement::Insert(insert) => !insert.returning.is_empty(),
+            Statement::Update(_) => false,
+            Statement::Delete(delete) => !delete.returning.is_empty(),
+        }
+    }
+}
+
 /// A range of bytes in the parsed text. All spans are equal, so that trees are compared by meaning. A node
 /// that was not parsed has the default span.
 #[derive(Debug, Clone, Copy, Default, Eq)]

@@ -24,7 +24,8 @@ pub(crate) fn parse_with<T>(
 
 pub(crate) fn failure_error(failure: ParseFailure, text: &[u8]) -> Error {
     match failure {
-        ParseFailure::At(offset) => syntax_error(text, offset),
+        ParseFailure::At(offset) => crate::mariadb_features::feature_at(text, offset)
+            .map_or_else(|| syntax_error(text, offset), Error::not_supported_yet),
         ParseFailure::TooDeep => Error::stack_overrun(),
         ParseFailure::Error(error) => error,
     }

@@ -3,7 +3,7 @@
 
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{
-    BindingStatement, ProgramKind, ReplicaStatement, SetItem, Statement, TransactionStatement, sql,
+    BindingStatement, ProgramKind, ReplicaStatement, SetItem, Statement, TransactionStatement,
 };
 
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -40,7 +40,7 @@ impl Effects {
     pub(crate) fn add(&mut self, statement: &Statement) {
         use TransactionStatement::{Begin, Commit, Rollback};
         match statement {
-            Statement::Query(query) => self.sends_result_sets |= matches!(**query, sql::Statement::Query(_)),
+            Statement::Query(query) => self.sends_result_sets |= query.has_result_set(),
             Statement::BinaryLog(log) if log.purges() => self.administers = Some("PURGE"),
             Statement::Admin(_)
             | Statement::Backup(_)

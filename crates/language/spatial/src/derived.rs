@@ -156,3 +156,52 @@ impl Geometry {
         self.with_computed(from_parts(into_parts(area.into())), function)
     }
 }
+
+impl Geometry {
+    /// Returns the rectangle that has two points as opposite corners.
+    pub fn envelope_with(mut self, mut other: Geometry, function: &dyn Display) -> Result<Geometry> {
+        let (Shape::Point(a), Shape::Point(b)) = (self.shape.clone(), other.shape.clone()) else {
+            return Err(Error::wrong_arguments(function));
+        };
+        if crate::geometry::check_operands(&mut self, &mut other, function)? {
+            return Err(Error::not_implemented_for_geographic(function, "POINT, POINT"));
+        }
+        Geometry {
+            shape: Shape::MultiPoint(vec![a, b].into()),
+            ..self
+        }
+        .envelope(function)
+    }
+
+    /// Collects stored geometries into a multi-geometry if they have one simple type, and otherwise into a
+    /// collection. Returns `None` if there are none.
+    pub fn collect(stored: &[impl AsRef<[u8]>]) -> Result<Option<Geometry>> {
+        use ilmenite_types::GeometryType::*;
+        let function = &"st_collect";
+        let members = stored
+            .iter()
+            .map(|stored| crate::Geometry::decode(stored.as_ref(), function));
+        let members = members.collect::<Result<Vec<_>>>()?;
+        let Some((srid, kind)) = members.first().map(|first| (first.srid, first.kind())) else {
+            return Ok(None);
+        };
+        if let Some(other) = members.iter().find(|member| member.srid != srid) {
+            return Err(Error::different_srids_in_aggregate(function, srid, other.srid));
+        }
+        let kind = match kind {
+            _ if members.iter().any(|member| member.kind() != kind) => GeomCollection,
+            Point => MultiPoint,
+            LineString => MultiLineString,
+            Polygon => MultiPolygon,
+            _ => GeomCollection,
+        };
+        let members = members
+            .into_iter()
+            .map(|member| crate::Geometry { srid: 0, ..member })
+            .collect();
+        Ok(Some(crate::Geometry {
+            srid,
+            ..crate::Geometry::from_members(kind, members, function)?
+        }))
+    }
+}

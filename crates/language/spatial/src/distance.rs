@@ -3,13 +3,14 @@
 use std::f64::consts::PI;
 use std::fmt::Display;
 
-use geo::{Coord, Distance, Euclidean};
+use geo::{Coord, CoordsIter, Distance, Euclidean, Geodesic, InterpolatePoint, Line, Point};
 use ilmenite_error::{Error, Result};
 use ilmenite_types::GeometryType;
 
+use crate::edge_index::paths;
 use crate::geodesic::{FLATTENING, SEMI_MAJOR_AXIS};
 use crate::geometry::{Geometry, Shape, check_input_range, check_operands, into_parts, operand_types};
-use crate::relate::guarded;
+use crate::relate::{Predicate, guarded};
 use crate::srs::{RADIANS_PER_DEGREE, WGS84};
 
 const SEMI_MINOR_AXIS: f64 = SEMI_MAJOR_AXIS * (1.0 - FLATTENING);
@@ -53,8 +54,8 @@ pub(crate) fn in_unit(length: f64, unit: Option<&str>, srid: u32, function: &dyn
 }
 
 impl Geometry {
-    /// Returns the shortest distance to `other`, or `None` if a geometry is empty. In SRID 4326, the geometries
-    /// must consist of points, and the distance is in `unit`, or by default in metres.
+    /// Returns the shortest distance to `other`, or `None` if a geometry is empty. In SRID 4326, the distance
+    /// is in `unit`, or by default in metres.
     pub fn distance(
         mut self,
         mut other: Geometry,
@@ -63,13 +64,10 @@ impl Geometry {
         check_cancelled: &dyn Fn() -> Result<()>,
     ) -> Result<Option<f64>> {
         let is_geographic = check_operands(&mut self, &mut other, function)?;
-        let (srid, kinds) = (self.srid, (self.kind(), other.kind()));
+        let srid = self.srid;
         let shortest = shortest(self, other, check_cancelled, &|a, b| match (a, b) {
             (Shape::Point(a), Shape::Point(b)) if is_geographic => Ok(andoyer(a.0, b.0)),
-            _ if is_geographic => Err(Error::not_implemented_for_geographic(
-                function,
-                operand_types(kinds.0, kinds.1),
-            )),
+            _ if is_geographic => between_parts(a, b, function, check_cancelled),
             (Shape::Point(a), Shape::Point(b)) => {
                 Ok(((a.x() - b.x()).powi(2) + (a.y() - b.y()).powi(2)).sqrt())
             }
@@ -144,6 +142,64 @@ fn shortest(
         }
     }
     Ok(least)
+}
+
+/// Returns the distance between two geographic parts. Unless they intersect, it is that from a vertex to an edge.
+fn between_parts(
+    a: &Shape,
+    b: &Shape,
+    function: &dyn Display,
+    check_cancelled: &dyn Fn() -> Result<()>,
+) -> Result<f64> {
+    let [first, second] = [a, b].map(|shape| Geometry {
+        srid: WGS84,
+        shape: shape.clone(),
+    });
+    if Predicate::Intersects.holds(first, second, function, &mut |_| check_cancelled())? == Some(true) {
+        return Ok(0.0);
+    }
+    let mut least = f64::INFINITY;
+    for (vertices, edges) in [(a, b), (b, a)] {
+        for vertex in vertices.coords_iter() {
+            check_cancelled()?;
+            least = edges
+                .coords_iter()
+                .fold(least, |least, other| least.min(andoyer(vertex, other)));
+            for edge in paths(edges).iter().flat_map(|path| path.lines()) {
+                // The triangle inequality excludes most edges.
+                let detour =
+                    andoyer(vertex, edge.start) + andoyer(vertex, edge.end) - andoyer(edge.start, edge.end);
+                if detour / 2.0 < least {
+                    least = least.min(to_edge(vertex, edge));
+                }
+            }
+        }
+    }
+    Ok(least)
+}
+
+/// Returns the distance to the nearest place inside a geodesic, by ternary search.
+fn to_edge(vertex: Coord, edge: Line) -> f64 {
+    /// The number of steps that narrow half of the equator to less than a millimetre.
+    const STEPS: usize = 60;
+    let at = |ratio| {
+        andoyer(
+            vertex,
+            Geodesic
+                .point_at_ratio_between(edge.start.into(), Point(edge.end), ratio)
+                .0,
+        )
+    };
+    let (mut low, mut high) = (0.0, 1.0);
+    for _ in 0..STEPS {
+        let third = (high - low) / 3.0;
+        (low, high) = if at(low + third) < at(high - third) {
+            (low, high - third)
+        } else {
+            (low + third, high)
+        };
+    }
+    at(low)
 }
 
 /// Returns the central angle between two points. All values are in radians.

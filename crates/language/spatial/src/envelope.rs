@@ -3,10 +3,10 @@
 use std::fmt::Display;
 
 use geo::{BoundingRect, Rect};
-use ilmenite_error::{Error, Result};
+use ilmenite_error::Result;
 
-use crate::geodesic;
-use crate::geometry::{Geometry, check_operands, operand_types};
+use crate::geographic_envelope::envelopes;
+use crate::geometry::{Geometry, check_operands};
 
 /// A relation between the bounding rectangles of two geometries. A rectangle without width or height counts
 /// as a line or a point.
@@ -62,10 +62,7 @@ impl MbrPredicate {
     pub fn holds(self, mut a: Geometry, mut b: Geometry, function: &dyn Display) -> Result<Option<bool>> {
         let is_geographic = check_operands(&mut a, &mut b, function)?;
         let (first, second) = match (a.shape.bounding_rect(), b.shape.bounding_rect()) {
-            (Some(_), Some(_)) if is_geographic => geodesic::envelopes(&mut a.shape, &mut b.shape)
-                .ok_or_else(|| {
-                    Error::not_implemented_for_geographic(function, operand_types(a.kind(), b.kind()))
-                })?,
+            (Some(_), Some(_)) if is_geographic => envelopes(&mut a.shape, &mut b.shape),
             (Some(first), Some(second)) => (first, second),
             (first, second) => return Ok((self == MbrPredicate::Equals).then_some(first == second)),
         };

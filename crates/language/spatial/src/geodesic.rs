@@ -6,7 +6,7 @@
 //! at the antimeridian, or at the prime meridian if a geometry crosses the antimeridian. Geometries that fit
 //! neither cut, such as a polygon around a pole, cannot be mapped.
 
-use geo::{Bearing, BoundingRect, Coord, Geodesic, InterpolatePoint, Line, LineString, Point, Rect};
+use geo::{BoundingRect, Coord, Geodesic, InterpolatePoint, Line, LineString, Point, Rect};
 
 use crate::bounds::expanded;
 use crate::edge_index::EdgeIndex;
@@ -41,12 +41,12 @@ pub(crate) fn normalize(shape: &mut Shape) -> bool {
     is_mappable
 }
 
-/// Chooses the cut of the plane so that `fits` holds for both shapes. Returns `None` if there is no such cut.
-fn choose_cut(a: &mut Shape, b: &mut Shape, fits: fn(&mut Shape) -> bool) -> Option<()> {
+/// Chooses the cut of the plane so that no edge of either shape crosses it. Returns `None` if there is no such cut.
+fn choose_cut(a: &mut Shape, b: &mut Shape) -> Option<()> {
     if !normalize(a) || !normalize(b) {
         return None;
     }
-    if fits(a) && fits(b) {
+    if has_whole_edges(a) && has_whole_edges(b) {
         return Some(());
     }
     let mut shift = |coord: &mut Coord| {
@@ -56,17 +56,16 @@ fn choose_cut(a: &mut Shape, b: &mut Shape, fits: fn(&mut Shape) -> bool) -> Opt
     };
     for_each_coord(a, &mut shift);
     for_each_coord(b, &mut shift);
-    (fits(a) && fits(b)).then_some(())
+    (has_whole_edges(a) && has_whole_edges(b)).then_some(())
 }
 
-/// Returns whether no edge crosses the cut, and every ring is narrower than a hemisphere.
+/// Returns whether no edge crosses the cut.
 fn has_whole_edges(shape: &mut Shape) -> bool {
     let mut fits = true;
     for_each_path(shape, &mut |path| {
         fits &= match path {
             Path::Point(_) => true,
-            Path::Line(line) => line.lines().all(|edge| edge.dx().abs() < 180.0),
-            Path::Ring(ring) => ring.bounding_rect().is_none_or(|bounds| bounds.width() < 180.0),
+            Path::Line(line) | Path::Ring(line) => line.lines().all(|edge| edge.dx().abs() < 180.0),
         };
     });
     fits
@@ -92,7 +91,7 @@ fn edge_box(edge: Line) -> Rect {
 /// An edge is split only near the other shape's edges and points, which takes a logarithmic number of steps for
 /// each crossing. The result is whether there is such a place.
 pub(crate) fn flatten(a: &mut Shape, b: &mut Shape) -> Option<bool> {
-    choose_cut(a, b, has_whole_edges)?;
+    choose_cut(a, b)?;
     let width = |shape: &Shape| shape.bounding_rect().map_or(0.0, |bounds| bounds.width());
     let (wide, narrow) = if width(a) < width(b) { (b, a) } else { (a, b) };
     let mut splitter = EdgeSplitter::default();
@@ -114,7 +113,7 @@ pub(crate) fn flatten_rest(a: &mut Shape, b: &mut Shape) -> Option<()> {
     splitter.shape(b)
 }
 
-fn is_straight(a: Coord, b: Coord) -> bool {
+pub(crate) fn is_straight(a: Coord, b: Coord) -> bool {
     a.x == b.x || a.y == 0.0 && b.y == 0.0
 }
 
@@ -195,53 +194,4 @@ impl EdgeSplitter {
         out.push(middle);
         self.split(middle, east, out);
     }
-}
-
-/// Returns the bounding rectangles of two non-empty geographic shapes, in a plane whose cut crosses neither.
-pub(crate) fn envelopes(a: &mut Shape, b: &mut Shape) -> Option<(Rect, Rect)> {
-    choose_cut(a, b, |shape| {
-        let is_regular =
-            |bounds: Rect| bounds.width() < 180.0 && bounds.min().y > -90.0 && bounds.max().y < 90.0;
-        shape.bounding_rect().is_some_and(is_regular)
-    })?;
-    Some((envelope(a)?, envelope(b)?))
-}
-
-fn envelope(shape: &mut Shape) -> Option<Rect> {
-    let bounds = shape.bounding_rect()?;
-    let (mut min, mut max) = (bounds.min(), bounds.max());
-    for_each_path(shape, &mut |mut path| {
-        for edge in path.coords().windows(2) {
-            if let Some(latitude) = extreme_latitude(edge[0], edge[1]) {
-                (min.y, max.y) = (min.y.min(latitude), max.y.max(latitude));
-            }
-        }
-    });
-    Some(Rect::new(min, max))
-}
-
-/// Returns the latitude at which an edge is nearest to a pole, if that place is between its ends.
-fn extreme_latitude(a: Coord, b: Coord) -> Option<f64> {
-    if is_straight(a, b) {
-        return None;
-    }
-    let (west, east) = if a.x < b.x {
-        (Point(a), Point(b))
-    } else {
-        (Point(b), Point(a))
-    };
-    let (sin, cos) = Geodesic.bearing(west, east).to_radians().sin_cos();
-    // The edge turns only if it heads for the same pole from both ends.
-    if cos * Geodesic.bearing(east, west).to_radians().cos() <= 0.0 {
-        return None;
-    }
-    // By Clairaut's relation, cos(reduced latitude) * sin(azimuth) is constant along a geodesic.
-    let reduced = ((1.0 - FLATTENING) * west.y().to_radians().tan()).atan();
-    let (height, radius) = (cos.hypot(sin * reduced.sin()), (sin * reduced.cos()).abs());
-    Some(
-        height
-            .atan2((1.0 - FLATTENING) * radius)
-            .to_degrees()
-            .copysign(cos),
-    )
 }

@@ -11,7 +11,8 @@
 //! - `geodesic`: maps geometries in SRID 4326 onto a plane, where `geo`'s predicates apply
 //! - [`Bounds`]: boxes around a geometry, which decide most predicates early
 //! - [`cells`]: the grid cells that a SPATIAL index stores and searches
-//! - `accessors`, `measures`, `derived` and `overlay`: the functions that take geometries apart or compute new ones
+//! - `accessors`, `measures`, `derived`, `overlay` and `transform`: the functions that take geometries apart or
+//!   compute new ones
 
 mod accessors;
 mod bounds;
@@ -21,12 +22,15 @@ mod distance;
 mod edge_index;
 mod envelope;
 mod geodesic;
+mod geographic_envelope;
+pub mod geohash;
 mod geojson;
 mod geometry;
 mod measures;
 mod overlay;
 mod relate;
 mod srs;
+mod transform;
 mod wkb;
 mod wkt;
 
@@ -38,6 +42,6 @@ pub use envelope::MbrPredicate;
 pub use geojson::{GeoJsonInput, GeoJsonOutput};
 pub use geometry::{Axis, Geometry, type_name};
 pub use overlay::{Reserve, SetOperation};
-pub use relate::Predicate;
-pub use srs::{AxisOrder, is_known_srid, srs_name};
+pub use relate::{MatrixPredicate, Predicate};
+pub use srs::{AxisOrder, is_known_srid, is_planar_srid, known_srids, srs_definition, srs_name};
 pub use wkb::inspect;

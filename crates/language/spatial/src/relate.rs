@@ -114,6 +114,66 @@ impl Predicate {
     }
 }
 
+/// A predicate that needs the whole intersection matrix of two geometries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MatrixPredicate {
+    Touches,
+    Crosses,
+    Overlaps,
+}
+
+impl MatrixPredicate {
+    /// Works like `Predicate::holds`. Returns `None` also if the predicate is undefined for the operands' dimensions.
+    pub fn holds(
+        self,
+        mut a: Geometry,
+        mut b: Geometry,
+        function: &dyn Display,
+        reserve: &mut dyn FnMut(u64) -> Result<()>,
+    ) -> Result<Option<bool>> {
+        let is_geographic = check_operands(&mut a, &mut b, function)?;
+        let is_defined = match (self, a.clone().dimension().zip(b.clone().dimension())) {
+            (_, None) => false,
+            (MatrixPredicate::Touches, Some(dimensions)) => dimensions != (0, 0),
+            (MatrixPredicate::Crosses, Some((first, second))) => first < 2 && second > 0,
+            (MatrixPredicate::Overlaps, Some((first, second))) => first == second,
+        };
+        if !is_defined {
+            return Ok(None);
+        }
+        let flatten = |a: &mut Shape, b: &mut Shape| match geodesic::flatten(a, b)? {
+            true => geodesic::flatten_rest(a, b),
+            false => Some(()),
+        };
+        if is_geographic && flatten(&mut a.shape, &mut b.shape).is_none() {
+            return Err(Error::not_implemented_for_geographic(
+                function,
+                operand_types(a.kind(), b.kind()),
+            ));
+        }
+        let (a, b, mut relater) = (
+            into_members(a.shape),
+            into_members(b.shape),
+            Relater { function, reserve },
+        );
+        if !relater.intersects(&a, b.clone())? {
+            return Ok(Some(false));
+        }
+        let ([a], [b]) = (&a[..], &b[..]) else {
+            return Err(Error::not_supported_yet(format!(
+                "{function} where a geometry meets a collection of several members"
+            )));
+        };
+        relater.reserve_graph(a, b)?;
+        let matrix = guarded(function, || a.relate(b))?;
+        Ok(Some(match self {
+            MatrixPredicate::Touches => matrix.is_touches(),
+            MatrixPredicate::Crosses => matrix.is_crosses(),
+            MatrixPredicate::Overlaps => matrix.is_overlaps(),
+        }))
+    }
+}
+
 /// Returns the members of a collection and of its nested collections. Any other shape is its only member.
 fn into_members(shape: Shape) -> Vec<Shape> {
     match shape {

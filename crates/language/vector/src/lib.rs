@@ -8,7 +8,8 @@
 //!    with the others how many lists a search must read.
 //! 2. An [`Encoder`] turns a row's vector into its list and code.
 //! 3. A [`Query`] orders the lists, and derives from each code a lower bound on the row's distance. The caller
-//!    fetches the rows whose bounds are low enough, and ranks them by [`Vector::distance`].
+//!    fetches the rows whose bounds are low enough, and ranks them by [`Vector::distance`]. Their distances
+//!    decide how many lists are read ([`Query::needs_list`]).
 //!
 //! Deletion and verification compute an entry again, possibly on another CPU. `simd` and `rotation` therefore use
 //! one fixed order of operations for all instruction sets, and that order is part of the stored format.

@@ -69,9 +69,8 @@ impl Model {
         self.centroids.lists.len()
     }
 
-    /// Returns the mean number of entries in a list at the time of training.
-    pub fn list_rows(&self) -> f64 {
-        f64::from(self.rows) / self.lists() as f64
+    pub fn dimension(&self) -> usize {
+        self.dimension
     }
 
     /// Returns the [`crowding`](crate::crowding) of the lists at the time of training.
@@ -85,19 +84,12 @@ impl Model {
             .is_some_and(|squared| f32::from_le_bytes(*squared) > self.far_residual)
     }
 
-    /// Returns the number of lists that a search for ten rows reads, and the recall measured for that number.
+    /// Returns the number of lists that a search reads at least, and the recall measured for that number.
     pub fn width(&self, target_recall: f64) -> (usize, f64) {
         let aim = 1.0 - (1.0 - target_recall) * LIST_MISS_SHARE;
         let needed = self.recalls.partition_point(|recall| f64::from(*recall) < aim) + 1;
         let width = needed.max(MIN_WIDTH).min(self.lists());
         (width, self.recalls[width - 1].into())
-    }
-
-    /// Returns the number of lists that a search must read to find the nearest `rank` rows of the table.
-    pub fn width_for_rank(&self, target_recall: f64, rank: f64) -> usize {
-        let growth = (rank / f64::from(self.neighbours)).cbrt().max(1.0);
-        let width = self.width(target_recall).0 as f64 * growth + 2.0 * rank / self.list_rows();
-        (width.round() as usize).min(self.lists())
     }
 
     /// Returns a number that orders points as the metric orders their vectors.

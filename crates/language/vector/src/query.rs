@@ -7,6 +7,13 @@ use crate::{ListId, Metric, Model, Vector, simd};
 /// An allowance for rounding, relative to the terms of an estimate.
 const ROUNDING: f32 = 1e-5;
 
+/// A search continues while the next centroid's squared distance exceeds that of the nearest centroid, or of the last
+/// one that gave a result, by less than these shares of the last result's squared distance.
+const MARGIN_FROM_NEAREST: f64 = 0.5;
+const MARGIN_FROM_LAST_HIT: f64 = 0.25;
+/// The number of standard deviations from which a bound practically never exceeds the distance.
+const CERTAIN: f32 = 7.0;
+
 pub struct Query<'m> {
     model: &'m Model,
     point: Vec<f32>,
@@ -15,6 +22,10 @@ pub struct Query<'m> {
     /// The number of standard deviations by which a bound is below its estimate.
     confidence: f32,
     ranked: Vec<(f32, usize)>,
+    /// The factor on the margins of `needs_list`, which is 1 for the default target.
+    caution: f64,
+    /// The number of lists that the model's calibration requires.
+    width: usize,
     /// The score of the current list's centroid.
     score: f32,
     /// The vector whose dot product with a residual is estimated, its quantized form and its length.
@@ -45,6 +56,8 @@ impl<'m> Query<'m> {
         Some(Query {
             ranked: model.ranked_lists(&point),
             confidence: if target_recall > 0.98 { 3.0 } else { 2.0 },
+            caution: ((1.0 - target_recall).ln() / (1.0 - crate::DEFAULT_TARGET_RECALL).ln()).powi(2),
+            width: model.width(target_recall).0,
             model,
             point,
             offset,
@@ -54,6 +67,36 @@ impl<'m> Query<'m> {
             step: 0.0,
             length: 0.0,
         })
+    }
+
+    /// Widens the bounds, so that a search of all lists is exact.
+    pub fn make_certain(&mut self) {
+        self.confidence = CERTAIN;
+    }
+
+    /// Returns whether a search must read the list at `rank`. Its results so far are within the distance `limit`, and
+    /// come from the lists up to the rank `last_hit`.
+    ///
+    /// The calibration holds only for queries like the average row. Results that are far away, or that come from late
+    /// lists, show that this query is harder.
+    pub fn needs_list(&self, rank: usize, last_hit: usize, limit: f64) -> bool {
+        let Some((score, _)) = self.ranked.get(rank) else {
+            return false;
+        };
+        let (squared, patience) = match self.model.metric {
+            Metric::Cosine => (2.0 * limit, 1.0),
+            // An inner product has no radius, so only the ranks can tell.
+            Metric::NegativeDotProduct => (0.0, 3.0),
+            _ => (limit * limit, 1.0),
+        };
+        let is_near = |other: usize, margin: f64| {
+            f64::from(score - self.ranked[other].0) < self.caution * margin * squared
+        };
+        rank < self.width
+            || limit == f64::INFINITY
+            || (rank as f64) < (1.0 + self.caution * patience) * (last_hit + 1) as f64
+            || is_near(0, MARGIN_FROM_NEAREST)
+            || is_near(last_hit, MARGIN_FROM_LAST_HIT)
     }
 
     /// Makes the list at `rank` in the order of distance the current list, and returns it.

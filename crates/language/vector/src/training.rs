@@ -16,6 +16,8 @@ const MAX_CENTROID_BYTES: usize = 32 << 20;
 const NEIGHBOURS: f64 = 10.0;
 const MEDIAN_POINTS: usize = 255;
 const QUERIES: usize = 768;
+/// A point is a query's near-duplicate if their squared distance is at most this share of that to the query's centroid.
+const NEAR_DUPLICATE: f32 = 0.25;
 /// The number of queries that share one pass over the held-out points, which do not fit in the CPU's cache.
 const QUERIES_PER_PASS: usize = 8;
 
@@ -74,6 +76,7 @@ pub fn train(sample: Sample, proceed: &dyn Fn() -> bool) -> Option<Model> {
 impl Model {
     /// Uses held-out points as queries, and counts the lists that precede those of their true neighbours. The
     /// neighbours are held out too, because a training point has pulled its centroid towards the query.
+    /// Near-duplicates of the query do not count, because they share its list, and new queries have none.
     fn calibrate(&mut self, points: &[&[f32]], proceed: &dyn Fn() -> bool) -> Option<()> {
         let rows_per_point = f64::from(self.rows) / points.len() as f64;
         let count = (NEIGHBOURS / rows_per_point).ceil() as usize;
@@ -88,7 +91,16 @@ impl Model {
             self.rotation.apply(&mut origin, &mut Vec::new());
         }
         let mut found_at = vec![0_u32; self.lists()];
-        for pass in points[..points.len().min(QUERIES)].chunks(QUERIES_PER_PASS) {
+        let mut residuals = Vec::from_iter(
+            points
+                .iter()
+                .zip(&lists)
+                .map(|(point, list)| squared_distance(point, &self.centroids.lists[*list])),
+        );
+        for (pass, residuals) in points[..points.len().min(QUERIES)]
+            .chunks(QUERIES_PER_PASS)
+            .zip(residuals.chunks(QUERIES_PER_PASS))
+        {
             let mut queries = Vec::from_iter(
                 pass.iter()
                     .map(|point| (point.to_vec(), vec![(f32::INFINITY, 0); count])),
@@ -96,10 +108,10 @@ impl Model {
             queries.iter_mut().for_each(|(query, _)| subtract(query, &origin));
             for (point, list) in points.iter().zip(&lists) {
                 proceed().then_some(())?;
-                for ((query, nearest), own) in queries.iter_mut().zip(pass) {
+                for (((query, nearest), own), residual) in queries.iter_mut().zip(pass).zip(residuals) {
                     let score = self.score(query, point);
                     if let Some(at) = nearest.iter().position(|(other, _)| score < *other)
-                        && own != point
+                        && squared_distance(own, point) > NEAR_DUPLICATE * residual
                     {
                         nearest[at..].rotate_right(1);
                         nearest[at] = (score, *list);
@@ -117,12 +129,6 @@ impl Model {
             so_far += found;
             self.recalls.push(so_far as f32 / total as f32);
         }
-        let mut residuals = Vec::from_iter(
-            points
-                .iter()
-                .zip(&lists)
-                .map(|(point, list)| squared_distance(point, &self.centroids.lists[*list])),
-        );
         self.far_residual = *residuals
             .select_nth_unstable_by(points.len() * 9 / 10, f32::total_cmp)
             .1;

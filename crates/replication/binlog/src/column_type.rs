@@ -91,7 +91,12 @@ impl ColumnType {
         let fsp = field.decimal.clamp(0, 6) as u8;
         let members = field.elems.as_deref().map_or(0, <[String]>::len);
         let characters = if field.flen < 0 { 1 } else { field.flen as u64 };
-        let max_bytes = characters * u64::from(field.charset().max_len);
+        // MariaDB logs a UUID or an address as a BINARY.
+        let max_bytes = field
+            .fixed_binary()
+            .map_or(characters * u64::from(field.charset().max_len), |kind| {
+                kind.size() as u64
+            });
         Ok(match field.tp {
             TypeCode::Tiny => ColumnType::Integer { bytes: 1 },
             TypeCode::Short => ColumnType::Integer { bytes: 2 },

@@ -55,6 +55,7 @@ struct Target {
     is_unsigned: bool,
     is_binary: bool,
     is_json: bool,
+    fixed_binary: Option<ilmenite_types::FixedBinaryType>,
     /// The column's character set, unless its bytes need no conversion.
     converted_from: Option<&'static Charset>,
 }
@@ -144,14 +145,16 @@ impl Target {
         let charset = field.charset();
         if let Some(logged) = column.collation.and_then(Collation::by_id)
             && field.is_string()
+            && field.fixed_binary().is_none()
             && logged.charset() != charset
         {
             return differs(&logged.charset().name, &charset.name);
         }
         Ok(Target {
             is_unsigned,
-            is_binary: field.collation.is_binary(),
+            is_binary: field.collation.is_binary() || field.fixed_binary().is_some(),
             is_json,
+            fixed_binary: field.fixed_binary(),
             converted_from: (!charset.is_kept()).then_some(charset),
         })
     }
@@ -205,7 +208,7 @@ impl Target {
             ColumnType::Char { max_bytes } if self.is_binary && value.len() < usize::from(max_bytes) => {
                 let mut padded = vec![0; max_bytes.into()];
                 padded[..value.len()].copy_from_slice(value);
-                Datum::Bytes(padded.into())
+                self.string(padded.into())?
             }
             ColumnType::Char { .. } | ColumnType::Varchar { .. } | ColumnType::Blob { .. } => {
                 self.string(data.slice_ref(value))?
@@ -230,6 +233,9 @@ impl Target {
             return Json::parse(&bytes)
                 .map(Datum::Json)
                 .map_err(|error| Error::Mismatch(error.to_string()));
+        }
+        if let Some(value) = self.fixed_binary.and_then(|kind| kind.decode(&bytes)) {
+            return Ok(Datum::text(value.to_string()));
         }
         let Some(charset) = self.converted_from else {
             return Ok(Datum::Bytes(bytes));

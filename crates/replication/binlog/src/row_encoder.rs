@@ -119,6 +119,7 @@ fn map_column(column: &TableColumn<'_>) -> Result<MapColumn> {
     let column_type = ColumnType::of(field)?;
     // A collation that this release does not implement has no id.
     let collation = match field.collation.is_known() {
+        _ if field.fixed_binary().is_some() => Collation::BINARY,
         true => field.collation,
         false => field.charset().default_collation(),
     };
@@ -169,7 +170,13 @@ impl ColumnEncoder {
             (ColumnType::Timestamp { fsp }, Datum::Time(time)) => temporal::write_timestamp(time, fsp, out)?,
             (ColumnType::Bit { bits }, Datum::Bit(n)) => put_big_endian(out, *n, bits.div_ceil(8).into()),
             (ColumnType::Char { max_bytes }, Datum::Bytes(text)) => {
-                let padding = if self.collation.is_binary() { 0 } else { b' ' };
+                let value = self.collation.fixed_binary().and_then(|kind| kind.parse(text));
+                let text = value.as_ref().map_or(&text[..], |value| value.as_bytes());
+                let padding = if self.collation.is_binary() || value.is_some() {
+                    0
+                } else {
+                    b' '
+                };
                 let len = text
                     .iter()
                     .rposition(|byte| *byte != padding)

@@ -1,7 +1,8 @@
 //! Determines the cluster version that a schema change needs.
 
-use ilmenite_catalog::{Catalog, Result, TableInfo};
-use ilmenite_store::cluster_version::{ClusterVersion, SCRIPT_JOBS, SHARDED_IDS};
+use ilmenite_catalog::{Catalog, ColumnInfo, Result, TableInfo};
+use ilmenite_store::cluster_version::{ClusterVersion, MARIADB_TYPES, SCRIPT_JOBS, SHARDED_IDS};
+use ilmenite_types::Collation;
 
 use crate::{AlterAction, DdlStatement};
 
@@ -11,6 +12,19 @@ type Requirement = (ClusterVersion, &'static str);
 const AUTO_RANDOM: Requirement = (SHARDED_IDS, "AUTO_RANDOM");
 const SHARD_ROW_ID_BITS: Requirement = (SHARDED_IDS, "SHARD_ROW_ID_BITS");
 
+fn of_collation(name: &str) -> Option<Requirement> {
+    Collation::by_name(name)?
+        .is_mariadbs()
+        .then_some((MARIADB_TYPES, "a collation of MariaDB"))
+}
+
+fn of_column(column: &ColumnInfo) -> Option<Requirement> {
+    match column.field_type.fixed_binary() {
+        Some(_) => Some((MARIADB_TYPES, "a UUID, INET4 or INET6 column")),
+        None => of_collation(column.field_type.collation.name()),
+    }
+}
+
 fn of_table(table: &TableInfo) -> Option<Requirement> {
     let sharded_row_ids = (table.shard_row_id_bits > 0).then_some(SHARD_ROW_ID_BITS);
     table
@@ -18,12 +32,16 @@ fn of_table(table: &TableInfo) -> Option<Requirement> {
         .is_set()
         .then_some(AUTO_RANDOM)
         .or(sharded_row_ids)
+        .or_else(|| of_collation(&table.collate))
+        .or_else(|| table.columns.iter().find_map(of_column))
 }
 
 fn of_action(action: &AlterAction) -> Option<Requirement> {
     match action {
         AlterAction::ShardRowIds(_) => Some(SHARD_ROW_ID_BITS),
         AlterAction::AutoRandom(_) => Some(AUTO_RANDOM),
+        AlterAction::AddColumn { column, .. } | AlterAction::ModifyColumn { column, .. } => of_column(column),
+        AlterAction::Charset { collate, .. } => of_collation(collate),
         _ => None,
     }
 }
@@ -47,6 +65,9 @@ impl DdlStatement {
         let tables = match self {
             DdlStatement::AlterTable { actions, .. } => {
                 return require(catalog, actions.iter().filter_map(of_action).collect()).await;
+            }
+            DdlStatement::CreateDatabase { collate, .. } | DdlStatement::AlterDatabase { collate, .. } => {
+                return require(catalog, Vec::from_iter(of_collation(collate))).await;
             }
             DdlStatement::Script(_) => {
                 return require(catalog, vec![(SCRIPT_JOBS, "BATCH or a migration file")]).await;

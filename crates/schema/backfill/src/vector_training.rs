@@ -146,7 +146,7 @@ impl Backfill {
         sizes.remove(&NULL_LIST.into());
         let (rows, trained) = (
             sizes.values().sum::<u64>(),
-            index.vector.as_ref().map_or(0, |vector| vector.trained_rows),
+            index.kind.vector().map_or(0, |vector| vector.trained_rows),
         );
         // Most of an index can be uncoded even after training, so that list counts only when it holds all.
         let uncoded = sizes.remove(&UNCODED_LIST.into()).unwrap_or(0);

@@ -133,7 +133,19 @@ impl Manifest {
     /// Returns the oldest format that can hold the backup. An older release would ignore the fields that it
     /// does not know, so it must refuse a backup that needs them.
     fn format(&self) -> u32 {
-        if self.tables().any(|table| table.info.auto_random.is_set()) {
+        let is_mariadbs = |table: &TableInfo| {
+            let default = ilmenite_types::Collation::by_name(&table.collate);
+            table
+                .columns
+                .iter()
+                .map(|column| column.field_type.collation)
+                .chain(default)
+                .any(|collation| collation.is_mariadbs())
+        };
+        if self
+            .tables()
+            .any(|table| table.info.auto_random.is_set() || is_mariadbs(&table.info))
+        {
             return FORMAT;
         }
         if self.tables().any(|table| has_newer_keys(&table.info)) {
@@ -330,7 +342,7 @@ fn has_newer_keys(table: &TableInfo) -> bool {
     }) || table
         .indexes
         .iter()
-        .any(|index| index.has_cells || index.vector.is_some())
+        .any(|index| index.has_cells() || index.is_vector())
         || (table.has_row_expressions() && table.literal_collation() != Collation::UTF8MB4_BIN)
         || table
             .foreign_keys

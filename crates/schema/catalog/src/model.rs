@@ -11,6 +11,7 @@ mod generated_key;
 mod global_index;
 mod handle_key;
 mod id_sharding;
+mod index_kind;
 mod lineage;
 mod partition;
 mod program;
@@ -43,6 +44,7 @@ pub use generated_key::GENERATED_KEY_COLUMN;
 pub use global_index::GlobalIndexInfo;
 pub use handle_key::HandleKeyOptions;
 pub use id_sharding::{AutoRandom, IdLayout, MAX_SHARD_BITS};
+pub use index_kind::IndexKind;
 pub use lineage::{FirstIds, TableLineage};
 pub use partition::{PartitionDefinition, PartitionInfo, PartitionKind};
 pub use program::{DatabaseProgram, ProgramContext, ProgramId, ProgramKind};
@@ -312,31 +314,8 @@ pub struct IndexInfo {
         skip_serializing_if = "String::is_empty"
     )]
     pub condition: String,
-    /// Whether this is a multi-valued index: one key part is an array, and each element gets an entry.
-    #[serde(rename = "mv_index", default, skip_serializing_if = "std::ops::Not::not")]
-    pub multi_valued: bool,
-    /// The tokenizer settings, if this is a FULLTEXT index. Each distinct word of a row then gets an entry.
-    #[serde(
-        rename = "ilmenite_fulltext",
-        default,
-        skip_serializing_if = "Option::is_none"
-    )]
-    pub fulltext: Option<Box<FulltextInfo>>,
-    #[serde(
-        rename = "ilmenite_spatial",
-        default,
-        skip_serializing_if = "std::ops::Not::not"
-    )]
-    pub spatial: bool,
-    /// Whether a SPATIAL index has entries. Those of catalog format 4 exist only in the definition.
-    #[serde(
-        rename = "ilmenite_cells",
-        default,
-        skip_serializing_if = "std::ops::Not::not"
-    )]
-    pub has_cells: bool,
-    #[serde(rename = "ilmenite_vector", default, skip_serializing_if = "Option::is_none")]
-    pub vector: Option<Box<VectorInfo>>,
+    #[serde(flatten)]
+    pub kind: IndexKind,
     /// Whether the definition has USING BTREE, which is only shown.
     #[serde(
         rename = "ilmenite_using_btree",
@@ -387,7 +366,7 @@ impl IndexInfo {
     /// Returns whether the index has exactly one entry per row, so it is not partial, multi-valued,
     /// FULLTEXT, SPATIAL or VECTOR.
     pub fn has_each_row(&self) -> bool {
-        self.condition.is_empty() && !self.multi_valued && self.has_column_keys()
+        self.condition.is_empty() && self.kind == IndexKind::Ordinary
     }
 
     /// Returns whether the key parts of `other` are a prefix of this index's key parts, with the same lengths

@@ -46,12 +46,18 @@ impl Catalog {
     /// Advances the sequence so that later values come after `value`, as SETVAL does. Returns `false` and
     /// changes nothing if the sequence is already past `value`. Other nodes keep using the batches that they
     /// have cached.
-    pub async fn set_value(&self, id: TableId, value: i64) -> Result<bool> {
+    /// Unless the value `is_used`, it becomes the next one.
+    pub async fn set_value(&self, id: TableId, value: i64, is_used: bool) -> Result<bool> {
         for _ in 0..MAX_ATTEMPTS {
             let sequence = self.sequence(id)?;
             let counter = Counter::Sequence(sequence.counter);
             let last = self.next_of(id, counter).await? - 1;
-            let Some(number) = sequence.number_at(value, last) else {
+            let used = if is_used {
+                value
+            } else {
+                value.saturating_sub(sequence.increment.signum())
+            };
+            let Some(number) = sequence.number_at(used, last) else {
                 return Ok(false);
             };
             match self.auto_id(id, counter).rebase(number).await {

@@ -67,7 +67,7 @@ pub(crate) fn followed_object_error(name: &str) -> DdlError {
         code: ilmenite_error::code::read_only_server,
         message: format!(
             "'{name}' follows a replication source, so only its local indexes can be added, changed or \
-             dropped. Run the statement on the source, preview it with EXPLAIN, or run RESET REPLICA ALL"
+             dropped. Run the statement on the source, or preview it with EXPLAIN"
         ),
     }
 }

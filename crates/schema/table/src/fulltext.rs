@@ -18,7 +18,7 @@ pub fn fulltext_tokenizer(table: &TableInfo, index: &IndexInfo) -> Result<Tokeni
         let (index, table) = (&index.name, &table.name);
         Error::Damaged(format!("FULLTEXT index {index} of table {table} {problem}"))
     };
-    let settings = index.fulltext.as_ref();
+    let settings = index.kind.fulltext();
     let settings = settings.ok_or_else(|| damaged("has no tokenizer settings"))?;
     // All columns of the index have the same collation.
     let column = index.columns.first();

@@ -4,9 +4,10 @@
 //!
 //! - `writer` ([`TableWriter`]): the only path by which DML writes rows. It maintains each index according to
 //!   its schema state and enforces foreign keys. `change.rs` defines its inputs and results, and `batch.rs`
-//!   buffers the encoded entries.
+//!   buffers the encoded entries. `table_cache.rs` caches the writer of each table version.
 //! - `encoding.rs`: builds row and index codecs from catalog definitions. `terms.rs` derives the entries
-//!   of FULLTEXT, SPATIAL and VECTOR indexes, and `fulltext.rs` supplies the tokenizer.
+//!   of FULLTEXT, SPATIAL and VECTOR indexes, and `fulltext.rs` supplies the tokenizer. `document_ids.rs` numbers
+//!   the rows of a full-text search.
 //! - `generated_columns.rs`: evaluates generated columns and CHECK constraints. [`RowExtender`] adds unstored
 //!   generated columns to a stored row. DML encodes index entries from such rows.
 //! - `index_entries.rs` ([`IndexEntries`]): computes and encodes the entries of many rows, for index builds and
@@ -61,6 +62,7 @@ mod check;
 mod convert;
 mod default_value;
 mod digest;
+mod document_ids;
 mod duplicate;
 mod encoding;
 mod error;
@@ -84,6 +86,7 @@ mod row_order;
 mod scan;
 mod simulated_dml;
 mod snapshot_correction;
+mod table_cache;
 mod terms;
 mod type_change;
 mod unique_key_notes;
@@ -97,6 +100,7 @@ pub use check::{
 pub use convert::RowConverter;
 pub use default_value::default_value_at;
 pub use digest::RangeDigest;
+pub use document_ids::Documents;
 pub use duplicate::{decode_duplicate, duplicate_error, handle_text, row_text, value_text, values_text};
 pub use encoding::{
     IndexCodec, TableCodec, handle_layout, index_layout, is_in_handle, missing_value, row_column,
@@ -126,6 +130,7 @@ pub use row_numbers::{NumberColumn, NumberReader};
 pub use scan::{live as live_scan_options, options as scan_options, stored as stored_scan_options};
 pub use simulated_dml::{DmlSimulator, SimpleDml};
 pub use snapshot_correction::{correct_snapshot, is_record_key, take_snapshot};
+pub use table_cache::{TableCache, WritableTable};
 pub use terms::{append_cell, append_list, term_number};
 pub use type_change::{TypeChangeValidator, TypeChangeViolation, exceeds_column_type};
 pub use unique_key_notes::{all_notes, append_note_prefix, note_owner, note_range, split_note};

@@ -13,7 +13,7 @@ use crate::error::Result;
 use crate::generated_columns::{ExprOwner, RowExpressions, TableExpr};
 
 /// The session-dependent functions whose exact values do not matter for the prediction.
-const APPROXIMATED_FUNCTIONS: [&str; 9] = [
+const APPROXIMATED_FUNCTIONS: [&str; 11] = [
     "NOW",
     "CURDATE",
     "CURTIME",
@@ -23,6 +23,8 @@ const APPROXIMATED_FUNCTIONS: [&str; 9] = [
     "UTC_TIMESTAMP",
     "UNIX_TIMESTAMP",
     "UUID",
+    "UUID_V4",
+    "UUID_V7",
 ];
 
 /// A statement that reads only the row that it changes, and leaves the row's key as it is. It runs in UTC.

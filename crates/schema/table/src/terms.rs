@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ilmenite_catalog::{IndexInfo, TableInfo};
+use ilmenite_catalog::{IndexInfo, IndexKind, TableInfo};
 use ilmenite_codec::fulltext::Posting;
 use ilmenite_codec::index::WordCounter;
 use ilmenite_codec::key::INDEX_PREFIX_LEN;
@@ -26,27 +26,29 @@ pub(crate) enum TermKind {
 impl TermKind {
     /// Returns `None` if the index's keys are the values of its columns.
     pub(crate) fn for_index(table: &TableInfo, index: &IndexInfo) -> Result<Option<TermKind>> {
-        Ok(Some(if index.is_fulltext() {
-            TermKind::Words(Arc::new(IndexedWords(fulltext_tokenizer(table, index)?)))
-        } else if index.spatial {
-            TermKind::Cells {
-                has_entries: index.has_cells,
+        Ok(Some(match &index.kind {
+            IndexKind::Ordinary | IndexKind::MultiValued => return Ok(None),
+            IndexKind::Fulltext(_) => {
+                TermKind::Words(Arc::new(IndexedWords(fulltext_tokenizer(table, index)?)))
             }
-        } else if index.vector.is_some() {
-            let damaged = || {
-                Error::Damaged(format!(
-                    "cannot read the model of index {} of table {}; rebuild the index",
-                    index.name, table.name
-                ))
-            };
-            TermKind::List(
-                index
-                    .vector_model()
-                    .map(|model| model.get().cloned().ok_or_else(damaged))
-                    .transpose()?,
-            )
-        } else {
-            return Ok(None);
+            &IndexKind::Spatial { has_cells } => TermKind::Cells {
+                has_entries: has_cells,
+            },
+            IndexKind::Vector(settings) => {
+                let damaged = || {
+                    Error::Damaged(format!(
+                        "cannot read the model of index {} of table {}; rebuild the index",
+                        index.name, table.name
+                    ))
+                };
+                TermKind::List(
+                    settings
+                        .model
+                        .as_ref()
+                        .map(|model| model.get().cloned().ok_or_else(damaged))
+                        .transpose()?,
+                )
+            }
         }))
     }
 

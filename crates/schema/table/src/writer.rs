@@ -110,7 +110,7 @@ impl TableWriter {
                 codec: IndexCodec::new(&table, index)?,
                 unique: index.unique,
                 global: index.is_global(),
-                multi_valued: index.multi_valued || !index.has_column_keys(),
+                multi_valued: index.is_multi_valued() || !index.has_column_keys(),
                 writes: index.state.writes(),
                 is_pending_unique: index.unique && index.state != SchemaState::Public,
                 writes_notes: index.unique && index.building_job.is_some() && index.state.writes(),

@@ -288,6 +288,10 @@ impl Session {
         })
     }
 
+    pub fn vector_as_text(&self) -> bool {
+        self.ctx.vars.vector_as_text
+    }
+
     pub fn max_allowed_packet(&self) -> usize {
         self.ctx.vars.max_allowed_packet as usize
     }

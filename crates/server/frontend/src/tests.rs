@@ -72,6 +72,7 @@ mod undo_objects;
 mod undo_values;
 mod unsupported_tables;
 mod vector_indexes;
+mod vector_recall;
 mod views_and_temporary_tables;
 mod writes;
 

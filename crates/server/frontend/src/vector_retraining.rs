@@ -63,7 +63,7 @@ impl PeriodicService for Retrainer {
         let tables = view.all_tables().filter(|table| is_idle(table));
         let indexes = tables.flat_map(|table| table.indexes.iter().map(move |index| (table, index)));
         for (table, index) in Vec::from_iter(indexes.filter(|(table, index)| {
-            index.vector.is_some() && !self.submitted.contains_key(&(table.id, index.id))
+            index.is_vector() && !self.submitted.contains_key(&(table.id, index.id))
         })) {
             match retrain_if_stale(&engine, table, index, &stop).await {
                 Ok(is_submitted) => self

@@ -47,6 +47,7 @@ mod store_status;
 mod stream;
 mod tls;
 mod values;
+mod vector_text;
 mod webhook;
 mod worker_server;
 

@@ -15,6 +15,7 @@ use mysql_common::constants::{CapabilityFlags, StatusFlags};
 use crate::packet::{PacketIo, ReadError, put_lenenc_int};
 use crate::reply::{put_end, put_eof, put_ok};
 use crate::values::{ResultEncoding, conversion, put_binary_row, put_column, put_text_row};
+use crate::vector_text;
 
 /// The initial buffer capacity for a row, which is enough for most rows apart from their large values.
 const ROW_BYTES: usize = 256;
@@ -26,6 +27,10 @@ pub(crate) struct Sink<'a> {
     /// The session's status at the start of the statement.
     session: SessionStatus,
     binary: bool,
+    /// The value of `ilmenite_vector_as_text`.
+    vector_as_text: bool,
+    /// The positions of the vector columns that are sent as text.
+    text_vectors: Vec<usize>,
     /// The cursor that receives the rows instead of the client, if any. Column definitions are sent only
     /// after all rows are spooled, so that a failed statement returns an error and no cursor.
     pub cursor: Option<&'a mut Spool>,
@@ -52,6 +57,8 @@ impl<'a> Sink<'a> {
             collation: session.results_collation(),
             session: session.status(),
             binary,
+            vector_as_text: session.vector_as_text(),
+            text_vectors: Vec::new(),
             cursor: None,
             sent: ResultEncoding::default(),
             of_procedure: StatusFlags::empty(),
@@ -116,6 +123,10 @@ fn large_bytes(row: &[Datum]) -> usize {
 #[boxed_async]
 impl ResultSink for Sink<'_> {
     async fn columns(&mut self, columns: &Arc<[ResultColumn]>) -> Result<()> {
+        self.text_vectors = Vec::from_iter(
+            (0..columns.len()).filter(|at| self.vector_as_text && columns[*at].field_type.is_vector()),
+        );
+        let columns = &vector_text::columns(columns, &self.text_vectors);
         let collation = self.collation;
         let charsets = columns
             .iter()
@@ -145,6 +156,7 @@ impl ResultSink for Sink<'_> {
 
     async fn rows(&mut self, rows: &[Row]) -> Result<()> {
         for row in rows {
+            let row = &vector_text::row(row, &self.text_vectors);
             // Large values are charged to the connection's memory quota until they have been written.
             let large = large_bytes(row);
             let _held = match large {

@@ -26,6 +26,12 @@ pub enum AttemptResult {
         changed: u64,
     },
     Delete(u64),
+    /// A write with the rows of its RETURNING clause, which have not been sent yet.
+    Returned {
+        write: Box<AttemptResult>,
+        columns: Arc<[ResultColumn]>,
+        rows: Vec<Row>,
+    },
     /// The rows of a locking read, which have been locked but not yet sent to the client.
     Locked {
         columns: Arc<[ResultColumn]>,
@@ -72,11 +78,28 @@ impl AttemptContext<'_> {
             reads: self.reads,
             locks: self.locks,
             is_plain_read: false,
+            widening: None,
         }
     }
 }
 
+async fn send(columns: &Arc<[ResultColumn]>, rows: &[Row], sink: &mut dyn ResultSink) -> Result<u64> {
+    sink.columns(columns).await?;
+    for batch in rows.chunks(BATCH_ROWS) {
+        sink.rows(batch).await?;
+    }
+    Ok(rows.len() as u64)
+}
+
 impl AttemptResult {
+    /// Returns the result without the rows of a RETURNING clause.
+    pub fn write(&self) -> &AttemptResult {
+        match self {
+            AttemptResult::Returned { write, .. } => write,
+            other => other,
+        }
+    }
+
     /// Sends the rows of a locking read and returns the statement's outcome for the client. `set` is the
     /// argument of LAST_INSERT_ID(n), if the statement called it.
     pub async fn outcome(
@@ -112,12 +135,12 @@ impl AttemptResult {
                 affected: deleted,
                 ..StatementOutcome::default()
             },
+            AttemptResult::Returned { write, columns, rows } => StatementOutcome {
+                rows_sent: Some(send(&columns, &rows, sink).await?),
+                ..Box::pin(write.outcome(env, warnings, set, sink)).await?
+            },
             AttemptResult::Locked { columns, rows, found } => {
-                sink.columns(&columns).await?;
-                let sent = rows.len() as u64;
-                for batch in rows.chunks(BATCH_ROWS) {
-                    sink.rows(batch).await?;
-                }
+                let sent = send(&columns, &rows, sink).await?;
                 StatementOutcome {
                     rows_sent: Some(sent),
                     found_rows: (found != sent).then_some(found),

@@ -54,6 +54,15 @@ fn build_as(node: &Node, in_columns: bool) -> Result<Box<dyn Executor + '_>> {
         NodeKind::Window(node) => Box::new(window::WindowExecutor::new(node)?),
         NodeKind::Project { input, exprs } => Box::new(basic_operators::Project::new(build(input)?, exprs)),
         NodeKind::Distinct { input, keys } => Box::new(deduplication::Distinct::new(build(input)?, keys)),
+        NodeKind::Sort {
+            input,
+            keys,
+            limit: Some(limit),
+        } if input.has_joined_search() => Box::new(sort::SortExecutor::new(
+            Box::new(scan::WideningExecutor::new(input, limit)),
+            keys,
+            Some(limit),
+        )),
         NodeKind::Sort { input, keys, limit } => Box::new(sort::SortExecutor::new(
             build_limited(node, input)?,
             keys,

@@ -9,13 +9,13 @@ use ilmenite_catalog::{Catalog, TableId, TableInfo, TableRef};
 use ilmenite_error::Result;
 use ilmenite_plan::VirtualTable;
 use ilmenite_store::StoreRef;
+use ilmenite_table::{TableCache, WritableTable};
 use ilmenite_types::Datum;
 use parking_lot::Mutex;
 
 use crate::result::Row;
 use crate::spill::SpillDir;
 use crate::statement::StatementContext;
-use crate::table_cache::{TableCache, WritableTable};
 
 #[derive(Clone, Copy)]
 pub struct StatementEnv<'a> {

@@ -17,7 +17,7 @@
 //!   locks, and `retry` decides whether to try again. `statement_locks` decides which scans lock, `locking`
 //!   takes those locks, and `read_tracking` records the reads of an optimistic transaction.
 //! - Writes: `dml` computes and writes rows, with their triggers and cascades. `load` reads the rows of LOAD
-//!   DATA, and `table_cache` caches the writers of each table version.
+//!   DATA.
 //! - Stored programs: `shared_transaction` lets them use the statement's transaction.
 //! - Support: `statement` (cancellation, time slices and memory), `progress` (SHOW PROCESSLIST), `profile`
 //!   (EXPLAIN ANALYZE), `result` (result delivery) and `spool` (cursor buffers).
@@ -58,7 +58,6 @@ mod spill_partitions;
 mod spool;
 mod statement;
 mod statement_locks;
-mod table_cache;
 mod value_set;
 mod vectorized;
 mod virtual_scan;
@@ -85,4 +84,3 @@ pub use spool::{Spool, SpoolFiles};
 pub use statement::{
     LONG_BYTES, RunningPlan, StatementContext, StopReason, WorkReport, compute_blocking, compute_detached,
 };
-pub use table_cache::TableCache;

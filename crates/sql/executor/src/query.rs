@@ -135,6 +135,7 @@ pub fn send<'a>(
         };
         let (reads, locks) = view.inspect(protect).flatten().unwrap_or_default();
         let rt = Runtime {
+            widening: None,
             env,
             view,
             eval: eval.clone(),

@@ -4,6 +4,7 @@
 mod batch_limit;
 mod memory_guard;
 mod subquery_results;
+mod widening;
 
 use std::sync::{Arc, Weak};
 
@@ -37,6 +38,7 @@ pub(crate) use batch_limit::{BATCH_ROWS, BatchLimit, row_bytes};
 pub(crate) use ilmenite_expr::detach;
 pub(crate) use memory_guard::MemoryGuard;
 pub use subquery_results::SubqueryRows;
+pub(crate) use widening::Widening;
 
 /// The data that a statement reads: an MVCC snapshot, overlaid with the transaction's own writes if there is
 /// a transaction.
@@ -97,6 +99,8 @@ pub(crate) struct Runtime<'a> {
     pub locks: Option<&'a StatementLocks>,
     /// Whether the statement is a query that takes no locks. Only such a statement is pushed down.
     pub is_plain_read: bool,
+    /// The request to a vector search below a join.
+    pub widening: Option<&'a Widening>,
 }
 
 impl Runtime<'_> {
@@ -450,6 +454,7 @@ impl<'a> SubqueryRunner<'a> {
 
     async fn run(&self, rt: &Runtime<'_>, plan: &SubqueryPlan, outer: &[Datum]) -> Result<SubqueryResult> {
         let inner = Runtime {
+            widening: None,
             env: rt.env,
             view: rt.view,
             eval: rt.eval.with_outer(outer),

@@ -27,7 +27,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::EvalContext;
 use ilmenite_plan::{AccessPath, BytesRange, EntryReader, TableScan};
 use ilmenite_table::RowExtender;
-pub(crate) use nearest::NearestExecutor;
+pub(crate) use nearest::{NearestExecutor, WideningExecutor};
 pub(crate) use operators::{BudgetedScan, TableExecutor};
 pub(crate) use prefetch::PREFETCHED_RANGES;
 pub(crate) use search::SearchExecutor;
@@ -90,7 +90,7 @@ impl<'p> TableAccess<'p> {
                 AccessPath::Table { .. } => false,
                 AccessPath::Index { index, .. } => {
                     let index = scan.table.index_by_id(*index);
-                    index.is_some_and(|index| index.multi_valued || index.spatial)
+                    index.is_some_and(|index| index.is_multi_valued() || index.is_spatial())
                 }
             },
         }

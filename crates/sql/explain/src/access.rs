@@ -23,6 +23,9 @@ pub(crate) fn describe<'p>(
     if let (Index, Some(limit)) = (kind, scan.limit) {
         rows = rows.min(limit as f64);
     }
+    if scan.nearest.is_some() {
+        rows = node.rows;
+    }
     // MySQL counts the predicate of a range scan among the conditions.
     let has_range = matches!(kind, Range | RefOrNull) && !scan.path.bounds().is_empty();
     let fetches_rows = matches!(scan.path, AccessPath::Index { covering: false, .. });
@@ -36,6 +39,7 @@ pub(crate) fn describe<'p>(
             Note::Where,
         ),
         (scan.reverse, Note::BackwardScan),
+        (scan.nearest.is_some(), Note::VectorSearch),
         (is_covering && scan.skip.is_none(), Note::CoveringIndex),
         (scan.skip.is_some(), Note::LooseScan),
     ];
@@ -60,7 +64,7 @@ pub(crate) fn describe<'p>(
         },
         estimate: Some(Estimate {
             rows,
-            selectivity: if is_filtered {
+            selectivity: if is_filtered && scan.nearest.is_none() {
                 selectivity(node.rows, scan.scan_rows)
             } else {
                 1.0
@@ -236,7 +240,7 @@ pub(crate) fn used_key(scan: &TableScan) -> UsedKey<'_> {
             .map_or("PRIMARY", |index| &index.name.original),
         bytes: if scan.search_driver().is_some() || scan.nearest.is_some() {
             0
-        } else if index.is_some_and(|index| index.spatial) {
+        } else if index.is_some_and(|index| index.is_spatial()) {
             // MySQL counts a bounding rectangle and its length.
             34
         } else {

@@ -218,6 +218,7 @@ fn with_note(table: Object, note: &Note) -> Object {
         Note::NotExists => table.value("not_exists", true),
         Note::BackwardScan => table.value("backward_index_scan", true),
         Note::CoveringIndex => table.value("using_index", true),
+        Note::VectorSearch => table.value("using_vector_search", true),
         Note::LooseScan => table.value("using_index_for_group_by", true),
         Note::FirstMatch(outer) => table.value("first_match", &**outer),
         Note::JoinBuffer(algorithm) => table.value("using_join_buffer", *algorithm),

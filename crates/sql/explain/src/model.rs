@@ -166,6 +166,7 @@ pub(crate) enum Note {
     BackwardScan,
     CoveringIndex,
     LooseScan,
+    VectorSearch,
     Temporary,
     Filesort,
     /// A semi-join with the named table.

@@ -116,6 +116,7 @@ fn note_text(note: &Note) -> String {
         Note::BackwardScan => "Backward index scan".into(),
         Note::CoveringIndex => "Using index".into(),
         Note::LooseScan => "Using index for group-by".into(),
+        Note::VectorSearch => "Using index for VectorSearch".into(),
         Note::Temporary => "Using temporary".into(),
         Note::Filesort => "Using filesort".into(),
         Note::FirstMatch(table) => format!("FirstMatch({table})"),

@@ -1,12 +1,12 @@
 //! Defines `information_schema.COLUMNS`, which lists the columns of all tables, including virtual tables, and
-//! `ST_GEOMETRY_COLUMNS`, which lists their geometry columns.
+//! `ST_GEOMETRY_COLUMNS`, which lists their geometry columns, with the tables that spatial and vector clients read.
 
 use ilmenite_catalog::ColumnInfo;
 use ilmenite_error::Result;
 use ilmenite_executor::{Row, VirtualFilter};
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
-use ilmenite_spatial::srs_name;
+use ilmenite_spatial::{known_srids, srs_definition, srs_name};
 use ilmenite_types::{DateFlags, Datum, FieldFlags, FieldType, TypeCode, default_bytes};
 use jiff::tz::TimeZone;
 
@@ -57,6 +57,32 @@ pub(crate) const TABLES: &[VirtualTableDefinition] = &[
         GEOMETRY_TYPE_NAME longtext",
         source: VirtualRowSource::Memory(geometry_columns),
     },
+    VirtualTableDefinition {
+        schema: "information_schema",
+        name: "ST_SPATIAL_REFERENCE_SYSTEMS",
+        columns: "
+            SRS_NAME varchar(80) not null
+            SRS_ID int unsigned not null
+            ORGANIZATION varchar(256)
+            ORGANIZATION_COORDSYS_ID int unsigned
+            DEFINITION varchar(4096) not null
+            DESCRIPTION varchar(2048)",
+        source: VirtualRowSource::Memory(reference_systems),
+    },
+    // TiDB's vector clients look here before they create an index.
+    VirtualTableDefinition {
+        schema: "information_schema",
+        name: "TIFLASH_REPLICA",
+        columns: "
+            TABLE_SCHEMA varchar(64)
+            TABLE_NAME varchar(64)
+            TABLE_ID bigint
+            REPLICA_COUNT bigint
+            LOCATION_LABELS varchar(64)
+            AVAILABLE tinyint
+            PROGRESS double",
+        source: VirtualRowSource::Memory(|_, _| Ok(Vec::new())),
+    },
 ];
 
 /// Returns the maximum length of a string type in characters and in bytes, or `None` for other types.
@@ -64,7 +90,7 @@ pub(crate) fn lengths(field_type: &FieldType) -> Option<(i64, i64)> {
     let bytes_per_char = i64::from(field_type.charset().max_len);
     let members = || field_type.elems.as_deref().unwrap_or_default().iter();
     let chars = match field_type.tp {
-        _ if field_type.is_geometry() => return None,
+        _ if field_type.is_geometry() || field_type.fixed_binary().is_some() => return None,
         _ if field_type.is_vector() => i64::from(field_type.flen),
         TypeCode::TinyBlob => return Some((255, 255)),
         TypeCode::Blob => return Some((65_535, 65_535)),
@@ -104,7 +130,7 @@ pub(crate) fn precision(field_type: &FieldType) -> (Option<u64>, Option<u64>) {
 /// Returns whether the type holds characters and therefore has a character set.
 pub(crate) fn has_charset(field_type: &FieldType) -> bool {
     let texts = field_type.is_string() || matches!(field_type.tp, TypeCode::Enum | TypeCode::Set);
-    texts && !field_type.collation.is_binary()
+    texts && !field_type.collation.is_binary() && field_type.fixed_binary().is_none()
 }
 
 /// Formats a column's default as SQL without enclosing quotes. A BIT default becomes a bit literal, and a
@@ -315,4 +341,19 @@ fn geometry_columns(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<
         }
     }
     Ok(rows)
+}
+
+fn reference_systems(_: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>> {
+    let row = |srid: u32| {
+        let (id, is_registered) = (Datum::UInt(srid.into()), srid != 0);
+        vec![
+            Datum::text(srs_name(srid).unwrap_or_default()),
+            id.clone(),
+            maybe_text(is_registered.then_some("EPSG")),
+            if is_registered { id } else { Datum::Null },
+            Datum::text(srs_definition(srid).unwrap_or_default()),
+            Datum::Null,
+        ]
+    };
+    Ok(known_srids().map(row).collect())
 }

@@ -168,23 +168,18 @@ fn key_parts(schema: &str, table: &TableInfo, known: Option<&TableStatistics>, r
                     Some(_) => Datum::Null,
                     None => Datum::text(&part.column.name.original),
                 },
-                match key.fulltext {
+                match key.kind.fulltext() {
                     Some(_) => Datum::Null,
                     None => Datum::text(if part.descending { "D" } else { "A" }),
                 },
                 cardinality(known, &key, at + 1),
                 // MySQL shows the size of a bounding rectangle as the prefix length of a SPATIAL index.
                 part.prefix
-                    .or(key.spatial.then_some(32))
+                    .or(key.kind.is_spatial().then_some(32))
                     .map_or(Datum::Null, |n| Datum::Int(n.into())),
                 Datum::Null,
                 Datum::text(if nullable { "YES" } else { "" }),
-                Datum::text(match key.fulltext {
-                    Some(_) => "FULLTEXT",
-                    None if key.spatial => "SPATIAL",
-                    None if key.vector.is_some() => "VECTOR",
-                    None => "BTREE",
-                }),
+                Datum::text(key.kind.name()),
                 Datum::text(
                     table
                         .index_by_id(key.id)

@@ -1,9 +1,7 @@
 //! Lists a table's indexes and constraints as users see them. Only public indexes are included. The primary
 //! key is listed even if it is the row key and has no separate index.
 
-use ilmenite_catalog::{
-    CheckInfo, ColumnInfo, ForeignKey, FulltextParser, IndexId, SchemaState, TableInfo, VectorMetric,
-};
+use ilmenite_catalog::{CheckInfo, ColumnInfo, ForeignKey, IndexId, IndexKind, SchemaState, TableInfo};
 
 /// An index or primary key, as shown to users.
 pub struct Key<'a> {
@@ -20,10 +18,7 @@ pub struct Key<'a> {
     pub comment: &'a str,
     /// The condition of a partial index. Empty if the index covers all rows.
     pub condition: &'a str,
-    /// The parser, if this is a FULLTEXT index.
-    pub fulltext: Option<FulltextParser>,
-    pub spatial: bool,
-    pub vector: Option<VectorMetric>,
+    pub kind: &'a IndexKind,
     pub using_btree: bool,
     pub parts: Vec<KeyPart<'a>>,
 }
@@ -73,9 +68,7 @@ pub fn keys(table: &TableInfo) -> Vec<Key<'_>> {
             global: index.is_global(),
             comment: &index.comment,
             condition: &index.condition,
-            fulltext: index.fulltext.as_ref().map(|settings| settings.parser),
-            spatial: index.spatial,
-            vector: index.vector_metric(),
+            kind: &index.kind,
             using_btree: index.using_btree,
             parts: index
                 .columns
@@ -105,9 +98,7 @@ pub fn keys(table: &TableInfo) -> Vec<Key<'_>> {
             unique: true,
             primary: true,
             clustered: true,
-            fulltext: None,
-            spatial: false,
-            vector: None,
+            kind: &IndexKind::Ordinary,
             using_btree: table.handle_key.using_btree,
             visible: true,
             global: false,
@@ -125,7 +116,7 @@ pub fn keys(table: &TableInfo) -> Vec<Key<'_>> {
             (true, _) => 0,
             (false, true) if !key.nullable() => 1,
             (false, true) => 2,
-            (false, false) if key.fulltext.is_some() => 4,
+            (false, false) if key.kind.fulltext().is_some() => 4,
             (false, false) => 3,
         };
         let has_prefix = key.unique && key.parts.iter().any(|part| part.prefix.is_some());

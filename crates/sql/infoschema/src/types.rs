@@ -11,6 +11,9 @@ pub(crate) fn type_name(field_type: &FieldType) -> &'static str {
     if let Some(kind) = field_type.geometry_type() {
         return kind.name();
     }
+    if let Some(kind) = field_type.fixed_binary() {
+        return kind.name();
+    }
     let binary = field_type.collation.is_binary();
     match field_type.tp {
         Tiny => "tinyint",
@@ -56,6 +59,7 @@ pub(crate) fn type_text(field_type: &FieldType) -> String {
     let zerofill = field_type.flags.has(FieldFlags::ZEROFILL);
     // Writing to a string cannot fail.
     let _ = match field_type.tp {
+        _ if field_type.fixed_binary().is_some() => Ok(()),
         Tiny if field_type.flen == 1 && !unsigned => write!(text, "(1)"),
         Tiny | Short | Int24 | Long | LongLong if zerofill && field_type.flen >= 0 => {
             write!(text, "({})", field_type.flen)

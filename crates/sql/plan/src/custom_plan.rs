@@ -46,7 +46,9 @@ impl TableScan {
     pub fn rows_in_ranges(&self, eval: &EvalContext) -> Option<f64> {
         let is_known =
             |value: &Expr| is_fixed(value) && !value.has_outer() && !value.may_wait() && !value.may_be_long();
-        if self.index().is_some_and(|index| index.spatial) || !self.bound_exprs().into_iter().all(is_known) {
+        if self.index().is_some_and(|index| index.is_spatial())
+            || !self.bound_exprs().into_iter().all(is_known)
+        {
             return None;
         }
         let bounds = self.path.bounds();

@@ -62,8 +62,8 @@ pub enum InsertSource {
 pub struct LiteralRows {
     /// The values of all rows, in row-major order.
     pub values: Vec<Datum>,
-    /// The type of the string literals in `values`.
-    pub text_type: FieldType,
+    /// The type of each column's string literals.
+    pub text_types: Vec<FieldType>,
 }
 
 /// The plan for ON DUPLICATE KEY UPDATE. Its expressions are evaluated on a row that holds the existing row's
@@ -95,6 +95,7 @@ pub struct InsertPlan {
     /// The positions of the columns whose entry in `defaults` is evaluated after the statement's own values,
     /// in this order, because it reads other columns.
     pub late_defaults: Vec<usize>,
+    pub returning: Option<Returning>,
     pub subqueries: Vec<SubqueryPlan>,
 }
 
@@ -124,6 +125,7 @@ pub struct DeletePlan {
     pub rows: Node,
     pub ignore: bool,
     pub targets: Vec<TargetTable>,
+    pub returning: Option<Returning>,
     pub subqueries: Vec<SubqueryPlan>,
 }
 
@@ -159,4 +161,11 @@ impl LoadPlan {
         let variable = |item: &LoadItem| matches!(item, LoadItem::Variable(_));
         self.items.iter().any(variable)
     }
+}
+
+/// A RETURNING clause. Its expressions read the public columns of each written or deleted row.
+#[derive(Debug)]
+pub struct Returning {
+    pub items: Vec<Expr>,
+    pub columns: Arc<[crate::ResultColumn]>,
 }

@@ -18,6 +18,8 @@
 //! - `index_probes` names the key ranges that are counted before a plan is trusted.
 //! - `optimizer_switch` is the set of optimizations that a plan may use. `safety_limits` enforces
 //!   `sql_safe_updates` and `max_join_size` on a finished plan.
+//! - [`cost`] is the cost model, with which the planner compares plans. [`vectorizable`] tells which fragments can
+//!   run on columns.
 //! - `pushdown` chooses at execution time the operators that the store's coprocessor evaluates.
 //! - `explain` and `expr_format` format a plan for EXPLAIN, and `digest` computes plan digests.
 //!
@@ -34,6 +36,7 @@
 
 mod bound_conversion;
 mod column_bound;
+pub mod cost;
 mod custom_plan;
 mod digest;
 mod dml;
@@ -56,12 +59,13 @@ mod spans;
 mod statement;
 mod table;
 pub mod traversal;
+pub mod vectorizable;
 
 pub use column_bound::{ColumnBound, Interval, IntervalEndpoint, is_exact, like_prefix, pinned};
 pub use digest::PlanStep;
 pub use dml::{
     AssignmentPlan, DeletePlan, InsertPlan, InsertSource, LiteralRows, LoadItem, LoadPlan, OnDuplicatePlan,
-    RowCheck, TargetTable, UpdatePlan,
+    Returning, RowCheck, TargetTable, UpdatePlan,
 };
 pub use explain::{ExplainRow, explain};
 pub use expr_analysis::EvalRequirements;

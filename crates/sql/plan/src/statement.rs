@@ -54,6 +54,14 @@ impl PlannedStatement {
         }
     }
 
+    pub fn returning(&self) -> Option<&crate::Returning> {
+        match &self.kind {
+            PlannedStatementKind::Insert(plan) => plan.returning.as_ref(),
+            PlannedStatementKind::Delete(plan) => plan.returning.as_ref(),
+            PlannedStatementKind::Query { .. } | PlannedStatementKind::Update(_) => None,
+        }
+    }
+
     /// Returns the operator that produces the rows to send or write. INSERT … VALUES has none.
     pub fn input(&self) -> Option<&Node> {
         match &self.kind {
@@ -127,7 +135,7 @@ impl PlannedStatement {
     /// statements that read at most one row by a unique key.
     pub fn suits_any_values(&self) -> bool {
         let rows = match &self.kind {
-            _ if !self.subqueries().is_empty() => return false,
+            _ if !self.subqueries().is_empty() || self.returning().is_some() => return false,
             PlannedStatementKind::Insert(plan) => return matches!(plan.source, InsertSource::Values(..)),
             PlannedStatementKind::Query { plan, .. } => &plan.root,
             PlannedStatementKind::Update(plan) => &plan.rows,

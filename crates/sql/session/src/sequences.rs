@@ -73,10 +73,10 @@ impl Sequences for SessionSequences {
         Ok(last.map_or(Datum::Null, Datum::Int))
     }
 
-    fn set(self: Arc<Self>, name: [String; 2], value: i64) -> SequenceFuture {
+    fn set(self: Arc<Self>, name: [String; 2], value: i64, is_used: bool) -> SequenceFuture {
         Box::pin(async move {
             let id = self.find(&name, Privilege::Insert)?;
-            let moved = self.catalog.set_value(id, value).await?;
+            let moved = self.catalog.set_value(id, value, is_used).await?;
             Ok(if moved { Datum::Int(value) } else { Datum::Null })
         })
     }

@@ -3,13 +3,12 @@
 use ilmenite_catalog::{
     CheckInfo, ColumnInfo, GeneratedColumnInfo, Name, SchemaState, current_timestamp_default,
 };
-use ilmenite_types::{Charset, Collation, DateFlags, Datum, FieldFlags, FieldType, TypeCode};
-
 use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::declared_type::{CollationDefaults, field_type};
 use ilmenite_expr::{EvalContext, StatementFacts, convert_for_column};
 use ilmenite_parser::{CheckDef, ColumnDef, expression_text, literal_value, sql};
 use ilmenite_session::Warnings;
+use ilmenite_types::{Charset, Collation, DateFlags, Datum, FieldFlags, FieldType, TypeCode};
 
 /// The session and table settings that a column definition depends on.
 pub(crate) struct ColumnContext {
@@ -17,6 +16,8 @@ pub(crate) struct ColumnContext {
     pub collations: CollationDefaults,
     pub dates: DateFlags,
     pub is_strict: bool,
+    /// See `SqlMode::loads_dump`.
+    pub loads_dump: bool,
     pub zone: jiff::tz::TimeZone,
     /// The current database, used to qualify sequence names.
     pub database: Option<String>,
@@ -222,6 +223,8 @@ pub(crate) fn default_of(
             && fsp == field_type.decimal.max(0) as u64;
         return if fits {
             Ok(ColumnDefault::Expression(current_timestamp_default(fsp).into()))
+        } else if ctx.loads_dump {
+            Ok(ColumnDefault::Expression(default_text(expr, ctx)))
         } else {
             Err(invalid())
         };
@@ -244,7 +247,10 @@ pub(crate) fn default_of(
         return Ok(ColumnDefault::Null);
     };
     if field_type.is_blob() || field_type.tp == TypeCode::Json {
-        return Err(Error::blob_cant_have_default(column));
+        return match ctx.loads_dump {
+            true => Ok(ColumnDefault::Expression(default_text(expr, ctx))),
+            false => Err(Error::blob_cant_have_default(column)),
+        };
     }
     let is_number = field_type.is_integer()
         || matches!(

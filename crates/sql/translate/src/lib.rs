@@ -94,6 +94,7 @@ impl TranslateContext<'_> {
             collations: self.collations(collation),
             dates: self.dates,
             is_strict: self.is_strict,
+            loads_dump: !self.is_strict && !self.numbers_zeros,
             zone: self.time_zone.clone(),
             database: self.database.map(str::to_owned),
         }

@@ -107,7 +107,12 @@ pub(crate) const VARIABLES: &[VarDef] = &[
     global("default_authentication_plugin", Text, "caching_sha2_password").read_only(),
     both(
         "default_collation_for_utf8mb4",
-        Enum(&["utf8mb4_bin", "utf8mb4_general_ci", "utf8mb4_0900_ai_ci"]),
+        Enum(&[
+            "utf8mb4_bin",
+            "utf8mb4_general_ci",
+            "utf8mb4_0900_ai_ci",
+            "utf8mb4_uca1400_ai_ci",
+        ]),
         "utf8mb4_bin",
     ),
     global("default_password_lifetime", uint(0, 65535), "0"),
@@ -193,6 +198,7 @@ pub(crate) const VARIABLES: &[VarDef] = &[
     ),
     both("ilmenite_slow_statement_ms", uint(0, I64_MAX), "300"),
     global("ilmenite_task_service_scope", Text, ""),
+    both("ilmenite_vector_as_text", Bool, "OFF"),
     global("ilmenite_vector_auto_retrain", Bool, "ON"),
     both(
         "ilmenite_vector_target_recall",
@@ -301,6 +307,7 @@ pub(crate) const VARIABLES: &[VarDef] = &[
     both("max_sp_recursion_depth", uint(0, 255), "0"),
     both("max_user_connections", uint(0, U32_MAX), "0"),
     both("max_write_lock_count", uint(1, u64::MAX), "18446744073709551615").no_effect(),
+    both("mhnsw_ef_search", uint(1, 10_000), "20").no_effect(),
     both("min_examined_row_limit", uint(0, u64::MAX), "0"),
     fixed("myisam_recover_options", Text, "OFF"),
     both("myisam_sort_buffer_size", uint(4096, u64::MAX), "8388608").no_effect(),

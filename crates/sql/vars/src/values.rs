@@ -111,6 +111,7 @@ pub struct TypedVars {
     /// The value of `tidb_executor_concurrency`.
     pub executor_concurrency: usize,
     pub vector_target_recall: f64,
+    pub vector_as_text: bool,
     /// The value of `ilmenite_enable_pushdown`.
     pub pushdown: bool,
     pub group_concat_max_len: u64,
@@ -176,6 +177,7 @@ impl TypedVars {
                 true => number("ilmenite_vectorized_min_rows"),
                 false => u64::MAX,
             },
+            vector_as_text: flag("ilmenite_vector_as_text"),
             vector_target_recall: value("ilmenite_vector_target_recall").parse().unwrap_or(1.0),
             executor_concurrency: number("tidb_executor_concurrency") as usize,
             pushdown: flag("ilmenite_enable_pushdown"),

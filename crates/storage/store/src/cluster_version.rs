@@ -28,10 +28,11 @@ pub const OLDEST: ClusterVersion = ClusterVersion {
 
 pub const SHARDED_IDS: ClusterVersion = ClusterVersion {
     number: 7,
-    enables: "AUTO_RANDOM and SHARD_ROW_ID_BITS; AUTO_INCREMENT from memory; BATCH and migration files",
+    enables: "AUTO_RANDOM and SHARD_ROW_ID_BITS; AUTO_INCREMENT from memory; BATCH and migration files; MariaDB's collations, UUID, INET4 and INET6",
 };
 
 pub const SCRIPT_JOBS: ClusterVersion = SHARDED_IDS;
+pub const MARIADB_TYPES: ClusterVersion = SHARDED_IDS;
 
 /// All versions at which this program runs, in order and without gaps.
 pub const VERSIONS: &[ClusterVersion] = &[OLDEST, SHARDED_IDS];

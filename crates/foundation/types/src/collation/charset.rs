@@ -163,6 +163,17 @@ impl Charset {
         if self == utf8mb4.charset() {
             return utf8mb4;
         }
+        // MariaDB makes the same `uca1400` collation the default of every Unicode character set.
+        let suffix = utf8mb4
+            .name()
+            .strip_prefix("utf8mb4_")
+            .filter(|_| utf8mb4.is_mariadbs());
+        if let Some(own) = suffix
+            .and_then(|suffix| Collation::by_name_in(suffix, self))
+            .filter(|own| own.charset() == self)
+        {
+            return own;
+        }
         let mysqls = self.mysqls_collation().filter(|_| !utf8mb4.is_bin());
         mysqls.unwrap_or_else(|| self.default_collation())
     }

@@ -29,6 +29,10 @@ pub(super) enum CollationOrder {
     /// Compares the bytes of the string in the collation's character set.
     Encoded,
     Weights(Levels),
+    /// Compares weights, with the contractions and the padding of MariaDB's `uca1400` collations.
+    Uca14(Levels),
+    /// Compares the values that the strings represent. Other strings sort last.
+    FixedBinary(crate::FixedBinaryType),
     /// Compares the weights of the string's bytes in a code page.
     WeightedBytes(&'static CodePage, &'static ByteWeights),
     /// Compares the legacy `general_ci` weights of data format 1, with one weight per character.
@@ -106,7 +110,7 @@ const fn bytewise(
     )
 }
 
-/// All supported collations, sorted by name as in SHOW COLLATION.
+/// The supported collations of MySQL, sorted by name as in SHOW COLLATION.
 ///
 /// The default collations of the character sets that TiDB also has are TiDB's `_bin` collations, as is that
 /// of `utf16`. The others are MySQL's.

@@ -33,7 +33,7 @@ fn names_ids_and_constants() {
     let mut ids: Vec<_> = Collation::all().map(|c| c.id()).collect();
     ids.sort();
     ids.dedup();
-    assert_eq!(ids.len(), ALL.len());
+    assert_eq!(ids.len(), Collation::all().count());
 }
 
 #[test]
@@ -42,9 +42,9 @@ fn collations_are_sorted_and_each_charset_has_one_default() {
         let own = || Collation::all().filter(|c| c.charset() == charset);
         assert_eq!(own().filter(|c| c.is_default()).count(), 1, "{}", charset.name);
     }
-    let mut names: Vec<_> = Collation::all().map(Collation::name).collect();
-    names.dedup();
-    assert!(names.is_sorted() && names.len() == ALL.len());
+    assert!(ALL.iter().map(|info| info.name).is_sorted());
+    let names: std::collections::BTreeSet<_> = Collation::all().map(Collation::name).collect();
+    assert_eq!(names.len(), Collation::all().count());
 }
 
 #[test]
@@ -287,6 +287,55 @@ utf8mb4_unicode_520_ci 9e5985dcfb8c0f54
 utf8mb4_unicode_ci f92c1165499aff25
 utf8mb4_vi_0900_ai_ci 26ece299e0209fc6
 utf8mb4_vietnamese_ci b2961429ecc47331
+ascii_general_nopad_ci 071ffd73b917f226
+latin1_nopad_bin f523c9beea3ef380
+latin1_swedish_nopad_ci 0f1a79c48095d496
+utf8mb3_general_nopad_ci 071ffd73b917f226
+utf8mb3_unicode_520_nopad_ci f61038e660495758
+utf8mb3_unicode_nopad_ci cc1215ed5d7355dc
+utf8mb4_general_nopad_ci 071ffd73b917f226
+utf8mb4_unicode_520_nopad_ci f61038e660495758
+utf8mb4_unicode_nopad_ci cc1215ed5d7355dc
+utf8mb3_uca1400_ai_ci cd6b5325020a4532
+utf8mb3_uca1400_ai_cs 5af38c1b16649c3a
+utf8mb3_uca1400_as_ci 27f6bc42a1c15b6e
+utf8mb3_uca1400_as_cs 7e3a53ce34c8ffce
+utf8mb3_uca1400_nopad_ai_ci 171937eb6671f78f
+utf8mb3_uca1400_nopad_ai_cs 89f274e32421bc7f
+utf8mb3_uca1400_nopad_as_ci 66538e3163d710f3
+utf8mb3_uca1400_nopad_as_cs dfef2ea6ff8c088b
+utf8mb4_uca1400_ai_ci cd6b5325020a4532
+utf8mb4_uca1400_ai_cs 5af38c1b16649c3a
+utf8mb4_uca1400_as_ci 27f6bc42a1c15b6e
+utf8mb4_uca1400_as_cs 7e3a53ce34c8ffce
+utf8mb4_uca1400_nopad_ai_ci 171937eb6671f78f
+utf8mb4_uca1400_nopad_ai_cs 89f274e32421bc7f
+utf8mb4_uca1400_nopad_as_ci 66538e3163d710f3
+utf8mb4_uca1400_nopad_as_cs dfef2ea6ff8c088b
+ucs2_uca1400_ai_ci cd6b5325020a4532
+ucs2_uca1400_ai_cs 5af38c1b16649c3a
+ucs2_uca1400_as_ci 27f6bc42a1c15b6e
+ucs2_uca1400_as_cs 7e3a53ce34c8ffce
+ucs2_uca1400_nopad_ai_ci 171937eb6671f78f
+ucs2_uca1400_nopad_ai_cs 89f274e32421bc7f
+ucs2_uca1400_nopad_as_ci 66538e3163d710f3
+ucs2_uca1400_nopad_as_cs dfef2ea6ff8c088b
+utf16_uca1400_ai_ci cd6b5325020a4532
+utf16_uca1400_ai_cs 5af38c1b16649c3a
+utf16_uca1400_as_ci 27f6bc42a1c15b6e
+utf16_uca1400_as_cs 7e3a53ce34c8ffce
+utf16_uca1400_nopad_ai_ci 171937eb6671f78f
+utf16_uca1400_nopad_ai_cs 89f274e32421bc7f
+utf16_uca1400_nopad_as_ci 66538e3163d710f3
+utf16_uca1400_nopad_as_cs dfef2ea6ff8c088b
+utf32_uca1400_ai_ci cd6b5325020a4532
+utf32_uca1400_ai_cs 5af38c1b16649c3a
+utf32_uca1400_as_ci 27f6bc42a1c15b6e
+utf32_uca1400_as_cs 7e3a53ce34c8ffce
+utf32_uca1400_nopad_ai_ci 171937eb6671f78f
+utf32_uca1400_nopad_ai_cs 89f274e32421bc7f
+utf32_uca1400_nopad_as_ci 66538e3163d710f3
+utf32_uca1400_nopad_as_cs dfef2ea6ff8c088b
 latin1_swedish_ci 25590e3d4d06a430
 utf8mb3_general_ci 25590e3d4d06a430
 utf8mb3_unicode_ci cc3444501c595577
@@ -375,5 +424,24 @@ fn characters_of_one_class_have_the_same_weights() {
             .entry(collation.char_class(c))
             .or_insert_with(|| key.clone());
         assert_eq!(*known, key, "{c}");
+    }
+}
+
+proptest::proptest! {
+    #[test]
+    fn mariadbs_collations_compare_as_their_keys_and_prefixes_bound_them(
+        a in "[alL·иЙ\u{306}เกข \t\u{a0}é\u{301}\u{cc6}\u{cc2}\u{cd5}]{0,5}", b in "[alL·иЙ\u{306}เกข \t\u{a0}é\u{301}\u{cc6}\u{cc2}\u{cd5}]{0,5}",
+    ) {
+        for collation in (2304..2312).filter_map(Collation::by_id) {
+            let key = |text: &str| {
+                let mut key = Vec::new();
+                collation.sort_key(text.as_bytes(), &mut key);
+                key
+            };
+            proptest::prop_assert_eq!(collation.compare(a.as_bytes(), b.as_bytes()), key(&a).cmp(&key(&b)));
+            let mut least = Vec::new();
+            collation.least_key(a.as_bytes(), usize::MAX, false, &mut least);
+            proptest::prop_assert!(key(&[a.as_str(), &b].concat()).starts_with(&least));
+        }
     }
 }

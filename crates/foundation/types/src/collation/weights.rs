@@ -176,7 +176,11 @@ impl WeightTable {
 
     #[inline]
     fn find(&self, c: char) -> Option<&[u16]> {
-        let c = c as usize;
+        self.at(c as usize)
+    }
+
+    #[inline]
+    fn at(&self, c: usize) -> Option<&[u16]> {
         let page = self.pages[c / PAGE];
         if page == UNLISTED {
             return None;
@@ -222,8 +226,8 @@ pub(super) struct Level {
 }
 
 macro_rules! level {
-    ($name:ident, $file:literal, $unlisted:expr) => {
-        static $name: Level = Level {
+    ($visibility:vis $name:ident, $file:literal, $unlisted:expr) => {
+        $visibility static $name: Level = Level {
             table: LazyLock::new(|| {
                 WeightTable::read(
                     include_bytes!(concat!("weights/", $file, ".bin")),
@@ -311,6 +315,9 @@ level!(UCA_5_2_0_LETTERS, "uca_5_2_0", |_, c| old_implicit(c));
 level!(UCA_9_0_0_LETTERS, "uca_9_0_0_primary", implicit);
 level!(UCA_9_0_0_ACCENTS, "uca_9_0_0_secondary", |_, c| the_same(c, 0x20));
 level!(UCA_9_0_0_CASE, "uca_9_0_0_tertiary", |_, c| the_same(c, 2));
+level!(pub(super) UCA_14_LETTERS, "uca_14_0_0_primary", implicit_14);
+level!(pub(super) UCA_14_ACCENTS, "uca_14_0_0_secondary", |_, _| ImplicitWeights::new(&[0x20]));
+level!(pub(super) UCA_14_CASE, "uca_14_0_0_tertiary", |_, _| ImplicitWeights::new(&[2]));
 
 /// The comparison levels of a collation, from most to least significant.
 pub(super) type Levels = &'static [&'static Level];
@@ -388,6 +395,25 @@ fn implicit(table: &WeightTable, c: char) -> ImplicitWeights {
     grouped(group, c.into())
 }
 
+/// Returns the implicit weights of UCA 14.0.0. The ideographs among the compatibility characters are listed.
+fn implicit_14(_: &WeightTable, c: char) -> ImplicitWeights {
+    let c = u32::from(c);
+    match c {
+        0x17000..=0x18aff | 0x18d00..=0x18d7f => grouped(0xfb00, c - 0x17000),
+        0x1b170..=0x1b2ff => grouped(0xfb01, c - 0x1b170),
+        0x18b00..=0x18cff => grouped(0xfb02, c - 0x18b00),
+        0x4e00..=0x9fff => grouped(0xfb40, c),
+        0x3400..=0x4dbf
+        | 0x20000..=0x2a6df
+        | 0x2a700..=0x2b738
+        | 0x2b740..=0x2b81d
+        | 0x2b820..=0x2cea1
+        | 0x2ceb0..=0x2ebe0
+        | 0x30000..=0x3134a => grouped(0xfb80, c),
+        _ => grouped(0xfbc0, c),
+    }
+}
+
 /// Returns the secondary or tertiary weights of a character with implicit primary weights: `weight` once, or
 /// once per jamo for a Hangul syllable.
 fn the_same(c: char, weight: u16) -> ImplicitWeights {
@@ -407,6 +433,18 @@ fn syllable(c: char) -> [Option<char>; 3] {
 }
 
 impl Level {
+    pub(super) fn space(&self) -> u16 {
+        self.table.ascii[usize::from(b' ')]
+    }
+
+    /// Returns the weights that the level's file lists for a code point.
+    pub(super) fn listed_weights(&'static self, point: usize) -> Weights<'static> {
+        Weights {
+            listed: self.table.at(point).unwrap_or_default(),
+            ..self.weights(&[])
+        }
+    }
+
     pub(super) fn weights<'t>(&'static self, text: &'t [u8]) -> Weights<'t> {
         Weights {
             chars: Chars { rest: text },
@@ -483,20 +521,18 @@ pub(super) fn sort_key(levels: Levels, text: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// Implements `Collation::least_key` for weight-based collations: appends a lower bound for the keys of a
-/// prefix index of `len` characters. `padded` means that keys omit trailing spaces.
+/// Implements `Collation::least_key` for weight-based collations. Every non-ignorable character has at least one
+/// weight, so the key of an indexed prefix of `n` characters includes the string's first `n` weights, which are
+/// `weights`. `padded` means that keys omit trailing spaces.
 pub(super) fn least_key(
-    levels: Levels,
-    (text, len): (&[u8], usize),
+    level: &Level,
+    weights: impl Iterator<Item = u16>,
     or_after: bool,
     padded: bool,
     out: &mut Vec<u8>,
 ) {
-    let space = levels[0].table.ascii[usize::from(b' ')];
-    let begin = out.len();
-    // Every non-ignorable character has at least one weight, so the key of an indexed prefix of `len`
-    // characters includes at least the first `len` weights of the string.
-    for weight in levels[0].weights(text).take(len) {
+    let (space, begin) = (level.space(), out.len());
+    for weight in weights {
         if padded && or_after && weight < space {
             break;
         }

@@ -285,8 +285,8 @@ codes! {
         "Write to the underlying base table instead.";
     read_only_server(option) = 1290 b"HY000" User "The MySQL server is running with the --{option} option so it cannot execute this statement",
         "Turn off read-only mode (SET GLOBAL read_only = OFF), or write to another server.";
-    table_is_followed(table) = 1290 b"HY000" User "Table '{table}' is read-only because it follows a replication source; write to the source, or run STOP REPLICA and RESET REPLICA ALL",
-        "Write to the source instead. To make the followed tables writable, cut over, or run STOP REPLICA and RESET REPLICA ALL.";
+    table_is_followed(table) = 1290 b"HY000" User "Table '{table}' is read-only because it follows a replication source; write to the source, or cut over first (in a migration, with ilmenite migrate cut-over)",
+        "Write to the source instead. To make the followed tables writable, run `ilmenite migrate cut-over`. For a replica outside a migration, stop the writes on the source, and then reset the replica.";
     duplicated_value_in_type(column, value, kind) = 1291 b"HY000" User "Column '{column}' has duplicated value '{value}' in {kind}",
         "List each member only once.";
     truncated_wrong_value(kind, value) = 1292 b"22007" User "Truncated incorrect {kind} value: '{value}'",
@@ -295,6 +295,8 @@ codes! {
         "Specify a valid value of that type.";
     incorrect_time_for_column(kind, value, column, row) = 1292 b"22007" User "Incorrect {kind} value: '{value}' for column '{column}' at row {row}",
         "Specify a valid value of that type.";
+    wrong_vector_dimension(given, column, index, needed) = 1292 b"22007" User "Incorrect vector value: it has {given} dimensions, but index '{index}' on column '{column}' needs {needed}",
+        "Compute the vector with the model of the column's other vectors.";
     invalid_on_update(column) = 1294 b"HY000" User "Invalid ON UPDATE clause for '{column}' column",
         "Use ON UPDATE only on DATETIME and TIMESTAMP columns, with a CURRENT_TIMESTAMP of the column's precision.";
     unsupported_in_prepare() = 1295 b"HY000" User "This command is not supported in the prepared statement protocol yet",

@@ -199,6 +199,8 @@ codes! {
         "Declare the column with a larger type, or add an ON ERROR clause.";
     spatial_index_unused(column) = 3674 b"HY000" User "The spatial index on column '{column}' will not be used by the query optimizer since the column does not have an SRID attribute. Consider adding an SRID attribute to the column.",
         "Drop the index, add the attribute, and create the index again. The same code reports an index from release 0.1 that needs ALTER INDEX … REBUILD.";
+    only_for_srid_0_and_4326(function) = 3682 b"22S00" User "Function {function} is only defined for SRID 0 and SRID 4326.",
+        "Convert the point with ST_Transform.";
     regexp_illegal_argument() = 3685 b"HY000" User "Illegal argument to a regular expression.",
         "Specify a non-empty pattern.";
     regexp_index_out_of_bounds() = 3686 b"HY000" User "Index out of bounds in regular expression search.",
@@ -231,6 +233,10 @@ codes! {
         "Check the axis order: POINT() takes the longitude first.";
     foreign_key_column_missing(column, name, table) = 3734 b"HY000" User "Failed to add the foreign key constraint. Missing column '{column}' for constraint '{name}' in the referenced table '{table}'",
         "Check the spelling (SHOW COLUMNS).";
+    transform_source_not_supported(srid) = 3741 b"22S00" User "Transformation from SRID {srid} is not supported.",
+        "ST_Transform converts only between the SRIDs 4326 and 3857.";
+    transform_target_not_supported(srid) = 3742 b"22S00" User "Transformation to SRID {srid} is not supported.",
+        "ST_Transform converts only between the SRIDs 4326 and 3857.";
     table_without_primary_key() = 3750 b"HY000" User "Unable to create or change a table without a primary key, when the system variable 'sql_require_primary_key' is set. Add a primary key to the table or unset this variable to avoid this message. Note that tables without a primary key can cause performance problems in row-based replication, so please consult your DBA before changing this setting.",
         "Add a primary key.";
     truncated_for_index(index, row) = 3751 b"01000" User "Data truncated for functional index '{index}' at row {row}",
@@ -343,6 +349,8 @@ codes! {
         "Revoke the grant in the opposite direction first.";
     no_visible_column() = 4028 b"HY000" User "A table must have at least one visible column.",
         "Keep one column without INVISIBLE.";
+    different_srids_in_aggregate(function, first, second) = 4034 b"22S05" User "Arguments to function {function} contains geometries with different SRIDs: {first} and {second}. All geometries must have the same SRID.",
+        "Group the geometries by their SRID.";
     trigger_exists_on_table(name, database, table) = 4099 b"HY000" User "Trigger '{name}' already exists on the table '{database}'.'{table}'.",
         "This is only a note. The existing trigger is unchanged.";
     trigger_exists_on_other_table(database, name) = 4100 b"HY000" User "Trigger '{database}'.'{name}' already exists on a different table. The 'IF NOT EXISTS' clause is only supported for triggers associated with the same table.",
@@ -363,6 +371,8 @@ codes! {
         "Check the name (SHOW TABLES).";
     too_many_windows(most) = 4177 b"HY000" User "Too many windows in SELECT. Maximum allowed is {most}",
         "Define named windows and share them between window functions.";
+    distance_without_index() = 4206 b"HY000" User "Cannot determine distance type for VEC_DISTANCE, index is not found",
+        "Add a VECTOR index, or call VEC_DISTANCE_EUCLIDEAN or VEC_DISTANCE_COSINE.";
     explain_into_without_format() = 6006 b"0A000" User "EXPLAIN INTO does not support implicit FORMAT.",
         "Add FORMAT=JSON.";
     explain_into_format(format) = 6007 b"0A000" User "EXPLAIN INTO does not support FORMAT={format}.",

@@ -28,6 +28,7 @@ pub enum AggregateKind {
     VarSamp,
     JsonArrayAgg,
     JsonObjectAgg,
+    StCollect,
 }
 
 impl AggregateKind {
@@ -50,6 +51,7 @@ impl AggregateKind {
         ("VAR_SAMP", Self::VarSamp),
         ("JSON_ARRAYAGG", Self::JsonArrayAgg),
         ("JSON_OBJECTAGG", Self::JsonObjectAgg),
+        ("ST_COLLECT", Self::StCollect),
     ];
 
     /// Looks up an aggregate function by its upper-case name.
@@ -76,6 +78,7 @@ impl AggregateKind {
             VarSamp => "var_samp",
             JsonArrayAgg => "json_arrayagg",
             JsonObjectAgg => "json_objectagg",
+            StCollect => "st_collect",
         }
     }
 
@@ -255,6 +258,7 @@ fn result_type(kind: AggregateKind, args: &[Expr], div_increment: u8) -> Result<
             ty
         }
         StdPop | StdSamp | VarPop | VarSamp => types::double(),
+        StCollect => FieldType::geometry(ilmenite_types::GeometryType::Geometry, None),
         GroupConcat => {
             let refs: Vec<&Expr> = args.iter().collect();
             return collation::string_type(&refs, types::MAX_TEXT, "group_concat");

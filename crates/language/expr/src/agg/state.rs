@@ -4,20 +4,19 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
-use ilmenite_kernel::arith::divide;
 use ilmenite_kernel::binary_bitwise::bit;
 use ilmenite_kernel::compare::Comparer;
 use ilmenite_kernel::context::EvalContext;
 use ilmenite_kernel::types::{self, EvalType};
-use ilmenite_kernel::value::{self, json};
+use ilmenite_kernel::value;
 use ilmenite_types::{Datum, Decimal, Json, JsonRef};
 
 use super::call::{AggregateCall, AggregateKind};
 use super::concat;
 use super::input::{AggregateInput, DistinctInputs};
 use super::key::append_group_key;
+use super::results::{element, total};
 use crate::detach::{detach, detached};
-use crate::node::Expr;
 
 /// The accumulator of one aggregate for one group.
 #[derive(Debug, Clone)]
@@ -62,6 +61,10 @@ enum Accumulator {
     },
     JsonObject {
         members: Vec<(String, Json)>,
+        bytes: usize,
+    },
+    Geometries {
+        stored: Vec<Bytes>,
         bytes: usize,
     },
 }
@@ -260,6 +263,7 @@ impl AggregateState {
         let plain = match &self.plain {
             Accumulator::Concat { bytes, .. }
             | Accumulator::JsonArray { bytes, .. }
+            | Accumulator::Geometries { bytes, .. }
             | Accumulator::JsonObject { bytes, .. } => *bytes,
             Accumulator::Value(Some(value)) => value.memory_bytes().saturating_sub(size_of::<Self>()),
             _ => 0,
@@ -321,6 +325,10 @@ impl Accumulator {
             },
             GroupConcat => Accumulator::Concat {
                 pieces: Vec::new(),
+                bytes: 0,
+            },
+            StCollect => Accumulator::Geometries {
+                stored: Vec::new(),
                 bytes: 0,
             },
             JsonArrayAgg => Accumulator::JsonArray {
@@ -465,6 +473,12 @@ impl Accumulator {
                 };
                 return self.add(call, &input, ctx);
             }
+            Accumulator::Geometries { stored, bytes } => {
+                // A copy does not keep the batch of the value alive.
+                let geometry = Bytes::copy_from_slice(&value::to_text(value));
+                *bytes += geometry.len() + 64;
+                stored.push(geometry);
+            }
             Accumulator::JsonArray { .. } | Accumulator::JsonObject { .. } => {
                 return Err(Error::bug(
                     "a JSON aggregate was passed to the accumulator for scalar values",
@@ -515,6 +529,10 @@ impl Accumulator {
                 *count += c;
                 *mean += delta * of_other / (of_this + of_other);
                 *squares += s + delta * delta * of_this * of_other / (of_this + of_other);
+            }
+            (Accumulator::Geometries { stored, bytes }, Accumulator::Geometries { stored: s, bytes: b }) => {
+                stored.extend(s);
+                *bytes += b;
             }
             (Accumulator::Concat { pieces, bytes }, Accumulator::Concat { pieces: p, bytes: b }) => {
                 pieces.extend(p);
@@ -588,6 +606,8 @@ impl Accumulator {
                 Datum::Double(if root { variance.sqrt() } else { variance })
             }
             Accumulator::Concat { pieces, .. } => return concat::finish(pieces, call, ctx),
+            Accumulator::Geometries { stored, .. } => ilmenite_spatial::Geometry::collect(&stored)?
+                .map_or(Datum::Null, |all| Datum::Bytes(all.encode().into())),
             Accumulator::JsonArray { values, .. } if values.is_empty() => Datum::Null,
             Accumulator::JsonArray { values, .. } => {
                 let refs: Vec<JsonRef<'_>> = values.iter().map(Json::root).collect();
@@ -601,25 +621,4 @@ impl Accumulator {
             }
         })
     }
-}
-
-fn element(value: &Datum, of: &Expr, ctx: &EvalContext) -> Result<Json> {
-    match value {
-        Datum::Null => Ok(Json::null()),
-        _ if of.is_condition() => Ok(Json::bool(value::truth(value, ctx)? == Some(true))),
-        Datum::Json(_) => json::of_type(&detached(value), &of.ty),
-        other => json::of_type(other, &of.ty),
-    }
-}
-
-/// Returns the result of SUM or AVG over integers or decimals. Like any quotient, an average keeps more
-/// fractional digits than its type displays.
-pub(crate) fn total(sum: Decimal, count: u64, call: &AggregateCall) -> Result<Datum> {
-    let scale = call.field_type().decimal.clamp(0, types::MAX_DECIMAL_SCALE);
-    if call.kind != AggregateKind::Avg {
-        return Ok(Datum::Decimal(value::round_decimal(&sum, scale)));
-    }
-    let more = (scale - i32::from(sum.scale())).max(0) as u8;
-    let average = divide(&sum, &Decimal::from(count), more)?;
-    Ok(average.map_or(Datum::Null, Datum::Decimal))
 }

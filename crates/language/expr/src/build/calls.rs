@@ -164,12 +164,20 @@ impl ExprBuilder<'_> {
             ("AES_ENCRYPT" | "AES_DECRYPT", [_, _, _, _, ..]) => Err(Error::not_supported_yet(
                 "key derivation functions in AES_ENCRYPT and AES_DECRYPT",
             )),
-            ("NEXTVAL" | "LASTVAL", [Ast::Column(sequence)]) | ("SETVAL", [Ast::Column(sequence), _])
+            ("NEXTVAL" | "LASTVAL", [Ast::Column(sequence)]) | ("SETVAL", [Ast::Column(sequence), _, ..])
                 if sequence.database.is_none() =>
             {
                 self.sequence_call(name, sequence.table.as_ref(), &sequence.name, &args[1..])
             }
             ("EXTRACTVALUE", [_, _]) | ("UPDATEXML", [_, _, _]) => self.xml_call(name, args),
+            ("VEC_DISTANCE", [_, _]) => {
+                let args = self.operands(args)?;
+                let metric = args.iter().find_map(|arg| self.scope.indexed_metric(arg));
+                self.call_built(
+                    metric.and_then(func::vector::function_of_metric).unwrap_or(name),
+                    args,
+                )
+            }
             ("MOD", [l, r]) => self.binary(l, BinaryOp::Modulo, r),
             (
                 "IF" | "IFNULL" | "COALESCE" | "NULLIF" | "ISNULL" | "DATE_ADD" | "DATE_SUB" | "ADDDATE"

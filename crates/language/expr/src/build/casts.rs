@@ -21,6 +21,11 @@ impl ExprBuilder<'_> {
         if let Some(zone) = &cast.time_zone {
             x = self.at_time_zone(x, zone)?;
         }
+        if let CastType::Vector(dimension) = cast.target {
+            let dimension =
+                dimension.map(|n| Expr::constant(Datum::UInt(n), ilmenite_kernel::types::uint(20)));
+            return self.call_built("VEC_CAST", [x].into_iter().chain(dimension).collect());
+        }
         let built = self.converted(x, &cast.target)?;
         self.finish(built)
     }

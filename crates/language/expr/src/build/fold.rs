@@ -38,7 +38,10 @@ impl ExprBuilder<'_> {
             }
         }
         // A string built only from numbers and temporal values takes the connection's collation.
-        if expr.ty.is_string() && !expr.ty.collation.is_binary() && expr.coercibility == Coercibility::Numeric
+        if expr.ty.is_string()
+            && !expr.ty.collation.is_binary()
+            && expr.ty.fixed_binary().is_none()
+            && expr.coercibility == Coercibility::Numeric
         {
             (expr.ty.collation, expr.coercibility) = (self.options.collation, Coercibility::Coercible);
         }

@@ -85,7 +85,7 @@ fn hex_of(a: &Args<'_>) -> Result<Datum> {
         | Datum::Double(_)
         | Datum::Decimal(_) => text(format!("{:X}", value::to_bits(&datum, a.ctx)?)),
         _ => {
-            let bytes = value::bytes_of(&datum, a.ty(0));
+            let bytes = value::binary_of(&datum, a.ty(0));
             a.bounded(2 * bytes.len() as u64, || hex::encode_upper(bytes).into_bytes())
         }
     }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ilmenite_base::rng;
 use ilmenite_error::{Error, Result};
 use ilmenite_kernel::value;
-use ilmenite_types::Datum;
+use ilmenite_types::{Datum, FixedBinaryType, parse_ipv4};
 use uuid::{Builder, Uuid};
 
 use super::args::{arg, int, text};
@@ -25,6 +25,8 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("IS_IPV4_COMPAT", 1, 1, t_bool, is_ipv4_compat),
     pure("IS_IPV4_MAPPED", 1, 1, t_bool, is_ipv4_mapped),
     volatile("UUID", 0, 0, t_ascii::<36>, uuid),
+    volatile("UUID_V4", 0, 0, t_uuid, uuid),
+    volatile("UUID_V7", 0, 0, t_uuid, uuid_v7),
     volatile("UUID_SHORT", 0, 0, t_uint, uuid_short),
     pure("UUID_TO_BIN", 1, 2, t_bytes, uuid_to_bin),
     pure("BIN_TO_UUID", 1, 2, t_ascii::<36>, bin_to_uuid),
@@ -34,6 +36,10 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
 /// Returns the type `VARBINARY(16)`, which fits an IPv6 address or a UUID.
 fn t_bytes(_: &mut [Expr], _: &BuildOptions) -> ResultType {
     of_bytes(16)
+}
+
+fn t_uuid(_: &mut [Expr], _: &BuildOptions) -> ResultType {
+    Ok((FixedBinaryType::Uuid.field_type(), crate::Coercibility::Numeric))
 }
 
 fn inet_aton(a: &Args<'_>) -> Result<Datum> {
@@ -64,7 +70,7 @@ fn inet_ntoa(a: &Args<'_>) -> Result<Datum> {
 
 fn inet6_aton(a: &Args<'_>) -> Result<Datum> {
     let s = arg!(a.string(0));
-    if let Some(address) = ipv4(&s) {
+    if let Some(address) = parse_ipv4(&s) {
         return text(address.octets().to_vec());
     }
     match s.parse::<Ipv6Addr>() {
@@ -77,18 +83,6 @@ fn inet6_aton(a: &Args<'_>) -> Result<Datum> {
 fn incorrect(a: &Args<'_>, given: &[u8]) -> Result<Datum> {
     let error = Error::wrong_value_for_function("string", value::shown(given), a.name());
     a.ctx.lossy(error).map(|()| Datum::Null)
-}
-
-/// Parses a dotted-quad IPv4 address. Leading zeros are allowed.
-fn ipv4(s: &str) -> Option<Ipv4Addr> {
-    let mut octets = [0u8; 4];
-    let mut parts = s.split('.');
-    for octet in &mut octets {
-        let part = parts.next()?;
-        let is_number = (1..=3).contains(&part.len()) && part.bytes().all(|b| b.is_ascii_digit());
-        *octet = part.parse().ok().filter(|_| is_number)?;
-    }
-    parts.next().is_none().then(|| Ipv4Addr::from(octets))
 }
 
 fn inet6_ntoa(a: &Args<'_>) -> Result<Datum> {
@@ -107,14 +101,17 @@ fn inet6_ntoa(a: &Args<'_>) -> Result<Datum> {
     text(address.to_string())
 }
 
-/// Interprets `bytes` as an IPv6 address. The argument must be a binary string of exactly 16 bytes.
+/// Interprets `bytes` as an IPv6 address. The argument must be an INET6, or a binary string of 16 bytes.
 fn ipv6_of(a: &Args<'_>, bytes: &[u8]) -> Option<Ipv6Addr> {
+    if a.ty(0).fixed_binary() == Some(FixedBinaryType::Inet6) {
+        return std::str::from_utf8(bytes).ok()?.parse().ok();
+    }
     let octets = <[u8; 16]>::try_from(bytes).ok().filter(|_| a.is_binary(0));
     octets.map(Ipv6Addr::from)
 }
 
 fn is_ipv4(a: &Args<'_>) -> Result<Datum> {
-    int(i64::from(ipv4(&arg!(a.string(0))).is_some()))
+    int(i64::from(parse_ipv4(&arg!(a.string(0))).is_some()))
 }
 
 fn is_ipv6(a: &Args<'_>) -> Result<Datum> {
@@ -141,6 +138,22 @@ fn is_ipv4_mapped(a: &Args<'_>) -> Result<Datum> {
 
 fn uuid(_: &Args<'_>) -> Result<Datum> {
     text(Builder::from_random_bytes(rng::bytes()).into_uuid().to_string())
+}
+
+/// Returns a UUID that starts with the time. The values of one process increase, because the 12 bits after the
+/// milliseconds count up.
+fn uuid_v7(_: &Args<'_>) -> Result<Datum> {
+    static LAST: AtomicU64 = AtomicU64::new(0);
+    let now = ilmenite_base::clock::wall_ms() << 12;
+    LAST.fetch_max(now, Ordering::Relaxed);
+    let ticks = LAST.fetch_add(1, Ordering::Relaxed);
+    let mut rest: [u8; 10] = rng::bytes();
+    rest[..2].copy_from_slice(&(ticks as u16 & 0xfff).to_be_bytes());
+    text(
+        Builder::from_unix_timestamp_millis(ticks >> 12, &rest)
+            .into_uuid()
+            .to_string(),
+    )
 }
 
 /// Implements `UUID_SHORT`. MySQL starts its counter from the server ID and the startup time. Ilmenite nodes

@@ -117,6 +117,14 @@ fn t_extreme(args: &mut [Expr], _: &BuildOptions) -> ResultType {
     for arg in args.iter_mut() {
         *arg = compare::without_json(arg.clone(), false);
     }
+    if let Some(kind) = args
+        .iter()
+        .filter_map(|arg| arg.ty.fixed_binary())
+        .max_by_key(|kind| kind.size())
+    {
+        args.iter_mut()
+            .for_each(|arg| *arg = cast::to_fixed_binary(arg.clone(), kind));
+    }
     parameter::derive_alternatives(args);
     let refs: Vec<&Expr> = args.iter().collect();
     let (ty, coercibility) = collation::common_type(&refs, "greatest")?;

@@ -12,7 +12,7 @@ use crate::node::{Args, FuncDef};
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     waiting("NEXTVAL", 2, 2, t_int, next),
     volatile("LASTVAL", 2, 2, t_int, last),
-    waiting("SETVAL", 3, 3, t_int, set),
+    waiting("SETVAL", 3, 5, t_int, set),
 ];
 
 type SequenceHandle = (std::sync::Arc<dyn Sequences>, [String; 2]);
@@ -41,7 +41,9 @@ fn last(a: &Args<'_>) -> Result<Datum> {
 fn set(a: &Args<'_>) -> Result<Datum> {
     let (sequences, name) = sequence(a)?;
     let value = arg!(a.int(2));
+    // The last argument, MariaDB's count of cycles, has no effect, because a sequence does not count them.
+    let is_used = a.len() < 4 || arg!(a.int(3)) != 0;
     Err(a.ctx.wait(a.expr.place(), async move {
-        sequences.set(name, value).await.map(Some)
+        sequences.set(name, value, is_used).await.map(Some)
     }))
 }

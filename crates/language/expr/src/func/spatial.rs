@@ -10,8 +10,8 @@ use ilmenite_base::memory::LARGE_VALUE_BYTES;
 use ilmenite_error::{Error, Result};
 use ilmenite_kernel::types;
 use ilmenite_spatial::{
-    Axis, AxisOrder, Bounds, GeoJsonInput, GeoJsonOutput, Geometry, MbrPredicate, Predicate, Reserve,
-    is_known_srid, type_name,
+    Axis, AxisOrder, Bounds, GeoJsonInput, GeoJsonOutput, Geometry, MatrixPredicate, MbrPredicate, Predicate,
+    Reserve, is_known_srid, type_name,
 };
 use ilmenite_types::GeometryType::{
     self, GeomCollection, LineString, MultiLineString, MultiPoint, MultiPolygon, Point, Polygon,
@@ -91,6 +91,9 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     predicate("ST_INTERSECTS", |a| exact(a, Predicate::Intersects)),
     predicate("ST_DISJOINT", |a| exact(a, Predicate::Disjoint)),
     predicate("ST_EQUALS", |a| exact(a, Predicate::Equals)),
+    predicate("ST_TOUCHES", |a| by_matrix(a, MatrixPredicate::Touches)),
+    predicate("ST_CROSSES", |a| by_matrix(a, MatrixPredicate::Crosses)),
+    predicate("ST_OVERLAPS", |a| by_matrix(a, MatrixPredicate::Overlaps)),
     predicate("MBRCONTAINS", |a| mbr(a, MbrPredicate::Contains)),
     predicate("MBRWITHIN", |a| mbr(a, MbrPredicate::Within)),
     predicate("MBRCOVERS", |a| mbr(a, MbrPredicate::Covers)),
@@ -384,6 +387,12 @@ fn exact(a: &Args<'_>, predicate: Predicate) -> Result<Datum> {
     relate(a, predicate == Predicate::Disjoint, &|first, second| {
         with_reserve(a, |reserve| predicate.holds(first, second, &Name(a), reserve))
     })
+}
+
+fn by_matrix(a: &Args<'_>, predicate: MatrixPredicate) -> Result<Datum> {
+    let (first, second) = (arg!(geometry(a, 0)), arg!(geometry(a, 1)));
+    let holds = with_reserve(a, |reserve| predicate.holds(first, second, &Name(a), reserve));
+    Ok(Datum::Int(arg!(holds).into()))
 }
 
 fn mbr(a: &Args<'_>, predicate: MbrPredicate) -> Result<Datum> {

@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
+use ilmenite_kernel::arith::ArithOp;
+use ilmenite_kernel::compare::CmpOp;
 use ilmenite_kernel::{types, value};
 use ilmenite_types::{Datum, FieldType};
 use ilmenite_vector::{self as vector, Metric, Vector};
@@ -20,6 +22,7 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("TO_VECTOR", 1, 1, t_vector, from_text),
     pure("VEC_FROMTEXT", 1, 1, t_vector, from_text),
     pure("VEC_FROM_TEXT", 1, 1, t_vector, from_text),
+    pure("VEC_CAST", 1, 2, t_vector, cast),
     pure("VECTOR_TO_STRING", 1, 1, t_ascii::<MAX_TEXT>, scientific_text),
     pure("FROM_VECTOR", 1, 1, t_ascii::<MAX_TEXT>, scientific_text),
     pure("VEC_TOTEXT", 1, 1, t_ascii::<MAX_TEXT>, exact_text),
@@ -29,6 +32,13 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("VEC_L2_NORM", 1, 1, t_double, norm),
     pure("DISTANCE", 3, 3, t_double, named_distance),
     pure("VECTOR_DISTANCE", 3, 3, t_double, named_distance),
+    pure(
+        "VEC_DISTANCE",
+        2,
+        2,
+        |_, _| Err(Error::distance_without_index()),
+        |_| Err(Error::distance_without_index()),
+    ),
     metric::<0>(),
     metric::<1>(),
     metric::<2>(),
@@ -69,23 +79,97 @@ pub fn metric_of_function(name: &str) -> Option<Metric> {
     find_metric(&METRIC_FUNCTIONS, name.as_bytes())
 }
 
+/// Returns the name of a function that computes the distance.
+pub(crate) fn function_of_metric(metric: Metric) -> Option<&'static str> {
+    METRIC_FUNCTIONS
+        .iter()
+        .find(|(_, own)| *own == metric)
+        .map(|(name, _)| *name)
+}
+
 impl Expr {
-    /// If this sort key puts the nearest vectors first, returns the distance that ascends in that order.
-    pub fn vector_order(&self, descending: bool) -> Option<Metric> {
-        let Op::Func(def) = &self.op else { return None };
-        let metric = match (def.name, self.args.get(2).map(|name| &name.op)) {
-            (
-                "DISTANCE" | "VECTOR_DISTANCE",
-                Some(Op::Const {
-                    value: Datum::Bytes(name),
-                    ..
-                }),
-            ) => find_metric(&METRIC_NAMES, name),
-            (name, _) => metric_of_function(name),
+    /// If this sort key puts the nearest vectors first, returns its call of a distance function, and the distance that
+    /// ascends in that order. The key may be a score, such as `1 - distance`.
+    pub fn vector_order(&self, descending: bool) -> Option<(&Expr, Metric)> {
+        let (call, metric, falls) = self.monotonic_in_distance()?;
+        match (metric, descending != falls) {
+            (Metric::DotProduct, true) => Some((call, Metric::NegativeDotProduct)),
+            (metric, descends) => (!descends).then_some((call, metric)),
+        }
+    }
+
+    /// If the expression only rises or only falls with a distance, returns that call, its metric, and whether it falls.
+    fn monotonic_in_distance(&self) -> Option<(&Expr, Metric, bool)> {
+        let flipped = |operand: &'_ Expr| operand.constant_sign().map(|sign| sign < 0.0);
+        let (operand, flips) = match (&self.op, &self.args[..]) {
+            (Op::Func(def), args) => {
+                let metric = match (def.name, args.get(2).and_then(Expr::const_value)) {
+                    ("DISTANCE" | "VECTOR_DISTANCE", Some(Datum::Bytes(name))) => {
+                        find_metric(&METRIC_NAMES, name)
+                    }
+                    (name, _) => metric_of_function(name),
+                };
+                return Some((self, metric?, false));
+            }
+            (Op::Negate(_), [operand]) => (operand, true),
+            (Op::Arith(ArithOp::Add | ArithOp::Sub, _), [operand, other]) if other.is_constant() => {
+                (operand, false)
+            }
+            (Op::Arith(op @ (ArithOp::Add | ArithOp::Sub), _), [other, operand]) if other.is_constant() => {
+                (operand, *op == ArithOp::Sub)
+            }
+            (Op::Arith(ArithOp::Mul | ArithOp::Div, _), [operand, other]) if other.is_constant() => {
+                (operand, flipped(other)?)
+            }
+            (Op::Arith(ArithOp::Mul, _), [other, operand]) => (operand, flipped(other)?),
+            (Op::Arith(ArithOp::Div, _), [other, operand]) if operand.is_positive_sum() => {
+                (operand, !flipped(other)?)
+            }
+            _ => return None,
         };
-        match (metric?, descending) {
-            (Metric::DotProduct, true) => Some(Metric::NegativeDotProduct),
-            (metric, _) => (!descending).then_some(metric),
+        let (call, metric, falls) = operand.monotonic_in_distance()?;
+        Some((call, metric, falls != flips))
+    }
+
+    /// Returns the sign of a constant number other than zero.
+    fn constant_sign(&self) -> Option<f64> {
+        let number = match self.const_value()? {
+            Datum::Int(number) => *number as f64,
+            Datum::Double(number) => *number,
+            Datum::Decimal(number) => number.to_f64(),
+            _ => return None,
+        };
+        (number != 0.0).then(|| number.signum())
+    }
+
+    /// Returns whether this is the sum of a positive constant and a distance that is never negative.
+    fn is_positive_sum(&self) -> bool {
+        let is_length = |term: &Expr| {
+            matches!(
+                (&term.op, term.monotonic_in_distance()),
+                (Op::Func(_), Some((_, Metric::Cosine | Metric::Euclidean, _)))
+            )
+        };
+        matches!(self.op, Op::Arith(ArithOp::Add, _))
+            && self.args.iter().any(is_length)
+            && self.args.iter().any(|term| term.constant_sign() == Some(1.0))
+    }
+
+    /// If this predicate can only turn from true to false as a distance grows, returns that call and its metric.
+    pub fn distance_threshold(&self) -> Option<(&Expr, Metric)> {
+        let (descending, [left, right]) = (
+            match self.op {
+                Op::Compare(CmpOp::Lt | CmpOp::Le, _) => false,
+                Op::Compare(CmpOp::Gt | CmpOp::Ge, _) => true,
+                _ => return None,
+            },
+            &self.args[..],
+        ) else {
+            return None;
+        };
+        match right.is_constant() {
+            true => left.vector_order(descending),
+            false => right.vector_order(!descending).filter(|_| left.is_constant()),
         }
     }
 
@@ -152,6 +236,20 @@ fn checked(stored: &[u8]) -> Result<Vector<'_>> {
 fn from_text(a: &Args<'_>) -> Result<Datum> {
     let given = arg!(string(a, 0));
     parsed(a, &given).map(Datum::Bytes)
+}
+
+/// Implements `CAST(… AS VECTOR)`. The second argument is the dimension that the vector must have.
+fn cast(a: &Args<'_>) -> Result<Datum> {
+    let given = arg!(stored(a, 0));
+    let dimension = checked(&given)?.dimension();
+    if a.len() > 1
+        && let Some(needed) = a.int(1)?.filter(|needed| *needed != dimension as i64)
+    {
+        return Err(Error::wrong_arguments(format!(
+            "CAST: a vector of {dimension} dimensions is no VECTOR({needed})"
+        )));
+    }
+    Ok(Datum::Bytes(given))
 }
 
 fn scientific_text(a: &Args<'_>) -> Result<Datum> {

@@ -111,7 +111,7 @@ fn functions_do_not_panic_on_extreme_arguments() {
         }
         let needs_server = def.name.contains("LOCK")
             || def.name.contains("GTID")
-            || ["NEXTVAL", "LASTVAL", "SETVAL"].contains(&def.name);
+            || ["NEXTVAL", "LASTVAL", "SETVAL", "VEC_DISTANCE"].contains(&def.name);
         assert!(values > 0 || needs_server, "{} never gave a value", def.name);
     }
 }

@@ -40,6 +40,9 @@ pub(crate) fn implicit(x: Expr, ty: FieldType) -> Expr {
 /// Wraps `x` in an implicit cast to `ty`, unless its values already have the required representation.
 pub fn coerced(x: Expr, ty: &FieldType) -> Expr {
     let same_kind = types::eval_type(&x.ty) == types::eval_type(ty)
+        && ty
+            .fixed_binary()
+            .is_none_or(|kind| x.ty.fixed_binary() == Some(kind))
         && (x.ty.tp == TypeCode::Float) == (ty.tp == TypeCode::Float);
     let members =
         matches!(x.ty.tp, TypeCode::Enum | TypeCode::Set) && !matches!(ty.tp, TypeCode::Enum | TypeCode::Set);
@@ -203,7 +206,7 @@ pub(crate) fn cast(x: Expr, data_type: &CastType) -> Result<Expr> {
         CastType::Unsigned => (CastTarget::Unsigned, types::uint(20)),
         CastType::Char { length, .. } => {
             let length = length.and_then(|n| usize::try_from(n).ok());
-            let collation = if x.ty.collation.is_binary() {
+            let collation = if x.ty.collation.is_binary() || x.ty.fixed_binary().is_some() {
                 types::DEFAULT_COLLATION
             } else {
                 x.ty.collation
@@ -263,6 +266,8 @@ pub(crate) fn cast(x: Expr, data_type: &CastType) -> Result<Expr> {
         }
         CastType::Json if x.is_condition() => (CastTarget::JsonTruth, types::json()),
         CastType::Json => (CastTarget::Json, types::json()),
+        CastType::FixedBinary(kind) => (CastTarget::FixedBinary(*kind), kind.field_type()),
+        CastType::Vector(_) => return Err(Error::not_supported_yet("VECTOR as the type of JSON_VALUE")),
         CastType::Year => {
             let mut ty = FieldType::new(TypeCode::Year);
             ty.flen = 4;
@@ -290,9 +295,9 @@ pub(crate) fn using(x: Expr, collation: Collation) -> Result<Expr> {
 
 /// Builds the node for `x COLLATE name`.
 pub(crate) fn collate(x: Expr, name: &str) -> Result<Expr> {
-    let collation = Collation::by_name(name).ok_or_else(|| Error::unknown_collation(name))?;
     let x = to_text(x);
     let charset = x.ty.charset();
+    let collation = Collation::by_name_in(name, charset).ok_or_else(|| Error::unknown_collation(name))?;
     // COLLATE accepts a collation of any character set if its operand is a number, NULL, or a parameter that
     // is not yet bound.
     let is_to_come = matches!(x.op, Op::Param(_)) && types::is_null_type(&x.ty);
@@ -373,4 +378,11 @@ pub(super) fn parameter_to_time(parameter: Expr, kind: TimeKind, any_day: bool) 
         _ => types::datetime(6),
     };
     node(parameter, CastTarget::ParameterTime { kind, any_day }, ty, true)
+}
+
+pub(crate) fn to_fixed_binary(x: Expr, kind: ilmenite_types::FixedBinaryType) -> Expr {
+    match x.ty.fixed_binary() == Some(kind) {
+        true => x,
+        false => implicit(x, kind.field_type()),
+    }
 }

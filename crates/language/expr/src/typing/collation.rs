@@ -50,13 +50,13 @@ fn derive(args: &[&Expr], operation: &str, to_compare: bool) -> Result<DerivedCo
     for (at, arg) in args.iter().enumerate() {
         let text = types::eval_type(&arg.ty) == types::EvalType::String && !types::is_null_type(&arg.ty);
         let json = types::eval_type(&arg.ty) == types::EvalType::Json;
-        // Numbers and temporal values become ASCII strings, which are compatible with every collation.
+        // Numbers, temporal values and UUIDs become ASCII strings, which are compatible with every collation.
         let candidate = if arg.ty.tp == TypeCode::Bit {
             DerivedCollation {
                 collation: Collation::BINARY,
                 coercibility: arg.coercibility,
             }
-        } else if text || json {
+        } else if (text || json) && arg.ty.fixed_binary().is_none() {
             DerivedCollation {
                 collation: arg.ty.collation,
                 coercibility: arg.coercibility,
@@ -164,6 +164,7 @@ pub fn common_type(args: &[&Expr], operation: &str) -> Result<(FieldType, Coerci
         return Ok((ty, Coercibility::Ignorable));
     }
     match types::eval_type(&ty) {
+        types::EvalType::String if ty.fixed_binary().is_some() => Ok((ty, Coercibility::Numeric)),
         types::EvalType::String => {
             let known: Vec<&Expr> = args
                 .iter()

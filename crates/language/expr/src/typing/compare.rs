@@ -15,7 +15,7 @@ use crate::node::{Expr, Op};
 /// logic. Operands are converted in place where that avoids a conversion for every row. MySQL's rules apply
 /// in this order:
 ///
-/// 1. If either operand is JSON, both are compared as JSON.
+/// 1. If either operand is JSON, both are compared as JSON. The same holds for UUID, INET4 and INET6.
 /// 2. A constant that is compared with a numeric, YEAR or temporal column is converted to the column's type.
 ///    For example, `2` becomes the year 2002, and an ID sent as a string keeps all its digits.
 /// 3. A date is compared with dates, TIMEs and strings as a datetime. A string is compared with strings and
@@ -89,6 +89,12 @@ fn settle_among(
             _ => cast::to_json_value(side),
         });
         return Ok(Comparer::Json);
+    }
+    let kinds = [&l.ty, &r.ty].into_iter().filter_map(|ty| ty.fixed_binary());
+    // The larger type wins, so that an INET4 is compared with an INET6 as a mapped address.
+    if let Some(kind) = kinds.max_by_key(|kind| kind.size()) {
+        convert_both(l, r, |side| cast::to_fixed_binary(side, kind));
+        return Ok(Comparer::Bytes(kind.field_type().collation));
     }
     // A hexadecimal literal is a string, but acts as a number when it is compared with a number.
     if is_number(l) || is_number(r) {

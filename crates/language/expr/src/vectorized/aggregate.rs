@@ -10,7 +10,8 @@ use ilmenite_types::{Column, Datum, Decimal};
 
 use super::{Batch, BatchValues};
 use crate::agg::call::{AggregateCall, AggregateKind};
-use crate::agg::state::{AggregateState, total};
+use crate::agg::results::total;
+use crate::agg::state::AggregateState;
 use crate::node::Expr;
 
 /// The accumulators of one aggregate, indexed by group number.

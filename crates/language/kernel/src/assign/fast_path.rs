@@ -56,6 +56,7 @@ impl FastTextConverter {
             TypeCode::DateTime => FastPathKind::DateTime {
                 fsp: column.decimal.clamp(0, 6) as u8,
             },
+            _ if column.fixed_binary().is_some() => FastPathKind::Nothing,
             _ if column.is_string() && !column.collation.is_binary() && !from.collation.is_binary() => {
                 FastPathKind::Text {
                     max_bytes: max_length(column),

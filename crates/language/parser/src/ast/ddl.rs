@@ -340,6 +340,7 @@ pub enum TypeName {
     /// GEOMETRY or one of its subtypes.
     Geometry(ilmenite_types::GeometryType),
     Vector,
+    FixedBinary(ilmenite_types::FixedBinaryType),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -65,6 +65,7 @@ pub struct SwitchOptions {
     pub advertise: Option<String>,
     /// Whether a cut-over leaves the old server without a reverse stream.
     pub no_reverse: bool,
+    pub accept_differences: bool,
     /// The accounts that could write to the read-only old server, but that the user trusts not to. They have
     /// the form `user@host`, and are separated by commas.
     pub trusted_accounts: Option<String>,

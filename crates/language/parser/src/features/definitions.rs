@@ -175,6 +175,12 @@ pub(super) const FEATURES: &[Feature] = &[
         "CREATE TABLE x (a VECTOR(3), VECTOR INDEX ((VEC_L2_DISTANCE(a))) USING HNSW)",
     ),
     ignored(
+        IndexOption,
+        "ADD_COLUMNAR_REPLICA_ON_DEMAND",
+        "CREATE TABLE x (a VECTOR(3), VECTOR INDEX (a) ADD_COLUMNAR_REPLICA_ON_DEMAND)",
+    ),
+    ignored(ColumnOption, "COMPRESSED", "CREATE TABLE x (a TEXT COMPRESSED)"),
+    ignored(
         ColumnOption,
         "REF_SYSTEM_ID",
         "CREATE TABLE x (a POINT REF_SYSTEM_ID = 4326)",
@@ -296,6 +302,7 @@ pub(super) const FEATURES: &[Feature] = &[
     ),
     ignored(Alteration, "DISABLE KEYS", "DISABLE KEYS"),
     ignored(Alteration, "ENABLE KEYS", "ENABLE KEYS"),
+    ignored(Alteration, "SET TIFLASH REPLICA", "SET TIFLASH REPLICA 1"),
     other(
         Alteration,
         Support::Warned(1105),

@@ -1,7 +1,7 @@
 //! Parses the arguments of CAST and CONVERT, which allow fewer types than a column definition.
 
 use ilmenite_error::Error;
-use ilmenite_types::GeometryType;
+use ilmenite_types::{FixedBinaryType, GeometryType};
 
 use super::operator::{charset_name, expr};
 use super::unsupported;
@@ -89,6 +89,10 @@ pub(super) fn cast_type(c: &mut Cursor) -> Parse<CastType> {
         "TIME",
         "DATETIME",
         "YEAR",
+        "VECTOR",
+        "UUID",
+        "INET4",
+        "INET6",
         "DECIMAL",
         "DEC",
         "REAL",
@@ -129,6 +133,13 @@ pub(super) fn cast_type(c: &mut Cursor) -> Parse<CastType> {
         "TIME" => CastType::Time(length(c)?),
         "DATETIME" => CastType::DateTime(length(c)?),
         "YEAR" => CastType::Year,
+        "VECTOR" => {
+            crate::column::vector_element(c)?;
+            CastType::Vector(length(c)?)
+        }
+        "UUID" => CastType::FixedBinary(FixedBinaryType::Uuid),
+        "INET4" => CastType::FixedBinary(FixedBinaryType::Inet4),
+        "INET6" => CastType::FixedBinary(FixedBinaryType::Inet6),
         "DECIMAL" | "DEC" if c.peek_symbol(Symbol::LParen) => c.parenthesized(|c| {
             Ok(CastType::Decimal {
                 precision: Some(c.unsigned()?),

@@ -123,6 +123,7 @@ fn insert(c: &mut Cursor) -> Parse<Box<Insert>> {
         source,
         row_alias,
         on_duplicate,
+        returning: returning(c)?,
     }))
 }
 
@@ -163,6 +164,11 @@ fn delete(c: &mut Cursor, with: Option<With>) -> Parse<Box<Delete>> {
         (Vec::new(), None)
     };
     Ok(Box::new(Delete {
+        returning: if targets.is_empty() {
+            returning(c)?
+        } else {
+            Vec::new()
+        },
         with,
         hints,
         ignore,
@@ -172,6 +178,13 @@ fn delete(c: &mut Cursor, with: Option<With>) -> Parse<Box<Delete>> {
         order_by,
         limit,
     }))
+}
+
+fn returning(c: &mut Cursor) -> Parse<Vec<crate::sql::SelectItem>> {
+    Ok(c.after("RETURNING", |c| {
+        c.list(|c| super::select::item(c, QueryOwner::Insert))
+    })?
+    .unwrap_or_default())
 }
 
 /// Parses `table` or `targets USING tables` after DELETE FROM, and returns the targets and the tables.

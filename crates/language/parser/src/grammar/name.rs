@@ -139,6 +139,23 @@ pub(super) fn starred_table_name(c: &mut Cursor) -> Parse<TableName> {
 /// Parses an optional `[AS] alias`.
 pub(crate) fn alias(c: &mut Cursor) -> Parse<Option<String>> {
     let is_required = c.word("AS");
+    // RETURNING is not reserved, but no alias is followed by the start of an expression.
+    let starts_item = |next: &Token| {
+        next.identifier().is_some()
+            || next.is(crate::token::Symbol::Star)
+            || matches!(next, Token::Number(_) | Token::String(_))
+    };
+    if !is_required
+        && c.peek_word("RETURNING")
+        && (starts_item(c.peek_at(1))
+            || ["CASE", "IF", "LEFT", "RIGHT", "REPLACE", "CONVERT"]
+                .iter()
+                .any(|word| {
+                    c.peek_word_at(1, word) && !c.peek_word_at(2, "JOIN") && !c.peek_word_at(2, "OUTER")
+                }))
+    {
+        return Ok(None);
+    }
     match c.peek() {
         next if next.identifier().is_some() || c.peek_string() => any_name(c).map(Some),
         Token::UserVariable(name) if c.allows_legacy() => c.take(|_| Some(Some(format!("@{name}")))),

@@ -129,7 +129,7 @@ pub(super) fn star(c: &mut Cursor) -> bool {
     is_enclosed || c.symbol(Symbol::Star)
 }
 
-fn item(c: &mut Cursor, owner: QueryOwner) -> Parse<SelectItem> {
+pub(super) fn item(c: &mut Cursor, owner: QueryOwner) -> Parse<SelectItem> {
     let start = c.offset();
     // As an extension, `*` may follow other items.
     if star(c) {

@@ -216,6 +216,8 @@ impl Display for CastType {
             CastType::Time(digits) => write!(f, "TIME{}", size(*digits, None)),
             CastType::DateTime(digits) => write!(f, "DATETIME{}", size(*digits, None)),
             CastType::Year => f.write_str("YEAR"),
+            CastType::FixedBinary(kind) => f.write_str(&kind.name().to_uppercase()),
+            CastType::Vector(dimension) => write!(f, "VECTOR{}", around("(", dimension, ")")),
             CastType::Decimal { precision, scale } => write!(f, "DECIMAL{}", size(*precision, *scale)),
             CastType::Float => f.write_str("FLOAT"),
             CastType::Double => f.write_str("DOUBLE"),

@@ -14,6 +14,7 @@ pub struct Insert {
     pub row_alias: Option<RowAlias>,
     /// The assignments of ON DUPLICATE KEY UPDATE.
     pub on_duplicate: Vec<Assignment>,
+    pub returning: Vec<super::SelectItem>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -64,6 +65,7 @@ pub struct Delete {
     pub filter: Option<Expr>,
     pub order_by: Vec<OrderItem>,
     pub limit: Option<Expr>,
+    pub returning: Vec<super::SelectItem>,
 }
 
 impl Insert {
@@ -77,6 +79,7 @@ impl Insert {
             source,
             row_alias: None,
             on_duplicate: Vec::new(),
+            returning: Vec::new(),
         }
     }
 }

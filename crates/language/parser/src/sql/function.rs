@@ -89,6 +89,8 @@ pub enum CastType {
     Float,
     Double,
     Json,
+    FixedBinary(ilmenite_types::FixedBinaryType),
+    Vector(Option<u64>),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -74,7 +74,7 @@ macro_rules! traversal {
                 Statement::Update(update) => update.$walk(v)?,
                 Statement::Delete(delete) => delete.$walk(v)?,
             };
-            Insert => each!($walk, v: node.table, node.source, node.on_duplicate);
+            Insert => each!($walk, v: node.table, node.source, node.on_duplicate, node.returning);
             InsertSource => match node {
                 InsertSource::Rows { rows, .. } => rows.$walk(v)?,
                 InsertSource::Query(query) => query.$walk(v)?,
@@ -83,7 +83,7 @@ macro_rules! traversal {
                 each!($walk, v: node.with, node.tables, node.assignments);
                 each!($walk, v: node.filter, node.order_by, node.limit)
             };
-            Delete => each!($walk, v: node.with, node.tables, node.filter, node.order_by, node.limit);
+            Delete => each!($walk, v: node.with, node.tables, node.filter, node.order_by, node.limit, node.returning);
             Assignment => node.value.$walk(v)?;
             Query => with_stack(|| {
                 v.pre_visit_query(node)?;

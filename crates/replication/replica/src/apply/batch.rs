@@ -109,7 +109,7 @@ impl Batch {
     ) -> Result<()> {
         let (table, decoder) = match self.writer.tables.of_map(map).await {
             Ok(target) => target,
-            Err(error) if error.class() == ErrorClass::User && self.is_skipped_sequence(map).await? => {
+            Err(error) if error.class() == ErrorClass::User && self.is_sequence(map).await? => {
                 return Ok(());
             }
             Err(error) => return Err(error),
@@ -132,14 +132,18 @@ impl Batch {
         Ok(())
     }
 
-    /// Returns whether `map` names a sequence that is listed as skipped. MariaDB logs the state of a sequence
-    /// as a row.
-    async fn is_skipped_sequence(&mut self, map: &TableMap) -> Result<bool> {
+    /// Returns whether `map` names a sequence, which may be listed as skipped. MariaDB logs the state of a
+    /// sequence as a row.
+    async fn is_sequence(&mut self, map: &TableMap) -> Result<bool> {
         let skipped = self.engine.ddl.skipped_objects().await?;
         let is_it = |object: &SkippedObject| {
             object.kind == "SEQUENCE" && object.database == map.database && object.name == map.table
         };
-        Ok(skipped.iter().any(is_it))
+        let view = self.engine.catalog.view();
+        Ok(skipped.iter().any(is_it)
+            || view
+                .table(&map.database, &map.table)
+                .is_some_and(|table| table.sequence.is_some()))
     }
 
     /// Applies the buffered events to the transaction. `is_last` means that no more events follow.

@@ -214,19 +214,10 @@ pub(super) fn is_substitute(collation: Collation) -> bool {
     matches!(collation.name(), "gbk_bin" | "gb18030_bin")
 }
 
-/// Returns the collation with this name, or the nearest one for a Chinese collation or one that only MariaDB
-/// has.
+/// Returns the collation with this name, or the nearest one for a Chinese collation.
 pub(super) fn nearest_collation(name: &str) -> Result<Collation> {
     let lower = name.to_ascii_lowercase();
-    let nearest = match lower.strip_prefix("utf8mb4_").unwrap_or(&lower) {
-        "nopad_bin" => "utf8mb4_0900_bin",
-        "uca1400_nopad_ai_ci" | "unicode_520_nopad_ci" | "unicode_nopad_ci" | "general_nopad_ci" => {
-            "utf8mb4_0900_ai_ci"
-        }
-        "uca1400_ai_ci" => "utf8mb4_unicode_520_ci",
-        "uca1400_as_ci" | "uca1400_nopad_as_ci" => "utf8mb4_0900_as_ci",
-        "uca1400_as_cs" | "uca1400_nopad_as_cs" => "utf8mb4_0900_as_cs",
-        "utf8mb3_uca1400_ai_ci" => "utf8mb3_unicode_520_ci",
+    let nearest = match lower.as_str() {
         "gb18030_chinese_ci" | "gb18030_unicode_520_ci" => "gb18030_bin",
         _ => &lower,
     };

@@ -86,7 +86,7 @@ impl MysqlTable {
         }
         let mut keys = keys(&table);
         // MySQL has no VECTOR indexes.
-        keys.retain(|key| key.vector.is_none());
+        keys.retain(|key| key.kind.vector().is_none());
         let is_portable = |partition: &&PartitionInfo| {
             !partition
                 .definitions
@@ -230,7 +230,7 @@ fn mysql_key(table: &TableInfo, key: Key<'_>, has_primary: bool) -> MysqlKey {
             primary: key.primary,
             unique,
             comment: key.comment.to_owned(),
-            fulltext: key.fulltext,
+            fulltext: key.kind.fulltext().map(|settings| settings.parser),
             parts: key.parts.iter().map(part).collect(),
         },
         text: key_line(&key),

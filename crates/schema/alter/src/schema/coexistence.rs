@@ -188,6 +188,9 @@ fn converts_back(old: &FieldType, new: &FieldType) -> bool {
     if old.subtype.is_some() || new.subtype.is_some() {
         return are_both(&FieldType::is_geometry) || are_both(&FieldType::is_vector);
     }
+    if old.fixed_binary() != new.fixed_binary() {
+        return false;
+    }
     if new.is_string() {
         return old.tp != T::Bit;
     }

@@ -257,7 +257,10 @@ fn differing_columns(
 fn differs_only_in_collation(old: &FieldType, new: &FieldType) -> bool {
     let mut recollated = old.clone();
     recollated.collation = new.collation;
-    old.is_string() && old.charset().name == new.charset().name && evaluates_alike(&recollated, new)
+    old.is_string()
+        && old.fixed_binary() == new.fixed_binary()
+        && old.charset().name == new.charset().name
+        && evaluates_alike(&recollated, new)
 }
 
 /// Returns whether a generated column's new type accepts values that its old type clipped, so that
@@ -294,6 +297,9 @@ pub(super) fn keeps_values(old: &FieldType, new: &FieldType) -> bool {
     }
     // Text such as `[1,2]` is converted to the bytes of a vector.
     if new.is_vector() && !old.is_binary_string() {
+        return false;
+    }
+    if old.fixed_binary() != new.fixed_binary() {
         return false;
     }
     if old.is_string() && new.is_string() {

@@ -1,7 +1,7 @@
 //! Builds an `IndexInfo` from an index specification and enforces MySQL's limits on indexes.
 
 use ilmenite_catalog::{
-    ColumnInfo, GlobalIndexInfo, IndexColumn, IndexInfo, Name, SchemaState, TableInfo, VectorInfo,
+    ColumnInfo, GlobalIndexInfo, IndexColumn, IndexInfo, IndexKind, Name, SchemaState, TableInfo, VectorInfo,
 };
 use ilmenite_error::Error;
 use ilmenite_table::{ExprOwner, TableExpr};
@@ -61,17 +61,20 @@ pub fn build_index(table: &TableInfo, spec: &IndexSpec, state: SchemaState) -> R
     if arrays > 1 {
         return Err(Error::not_supported_yet("more than one multi-valued key part per index").into());
     }
+    let kind = match (spec.vector, &spec.fulltext) {
+        (Some(metric), _) => IndexKind::Vector(VectorInfo::untrained(metric)),
+        _ if spatial => IndexKind::Spatial { has_cells: true },
+        (_, Some(settings)) => IndexKind::Fulltext(settings.clone()),
+        _ if arrays > 0 => IndexKind::MultiValued,
+        _ => IndexKind::Ordinary,
+    };
     let unique = spec.unique || spec.primary;
     let global = global_index_info(table, spec.global, unique, &columns);
     Ok(IndexInfo {
         id: 0,
         condition,
-        multi_valued: arrays > 0,
-        fulltext: spec.fulltext.clone(),
-        spatial,
-        has_cells: spatial,
-        vector: spec.vector.map(VectorInfo::untrained),
-        using_btree: spec.using_btree && spec.vector.is_none() && !spatial && spec.fulltext.is_none(),
+        using_btree: spec.using_btree && kind.has_column_keys(),
+        kind,
         columns,
         name,
         state,
@@ -143,7 +146,7 @@ pub fn index_warnings(
     let new = indexes.iter().enumerate().filter(|(_, index)| is_new(index));
     let spatial = new
         .clone()
-        .filter(|(_, index)| index.spatial)
+        .filter(|(_, index)| index.is_spatial())
         .flat_map(|(_, index)| &index.columns)
         .filter(|part| table.columns[part.offset].field_type.srid.is_none());
     let unused = spatial.map(|part| JobWarning::from_error(&Error::spatial_index_unused(&part.name)));
@@ -232,6 +235,11 @@ pub(super) fn index_columns(
         }
         check_indexed_column(column, false)?;
         let length = part_length(column, part.length)?;
+        if length >= 0 && column.field_type.fixed_binary().is_some() {
+            return Err(DdlError::unsupported(
+                "prefix of a UUID, INET4 or INET6 column in an index",
+            ));
+        }
         let bytes = key_bytes(&column.field_type, length);
         if bytes > MAX_KEY_BYTES {
             return Err(DdlError::KeyTooLong {
@@ -381,7 +389,7 @@ pub(super) fn check_parts(table: &TableInfo, index: &IndexInfo) -> Result<()> {
     if index.is_fulltext() {
         return check_fulltext_columns(table, &index.columns);
     }
-    let parts = match index.vector {
+    let parts = match index.kind.vector() {
         Some(_) => leading_columns(table, &index.columns)?,
         None => &index.columns,
     };
@@ -391,13 +399,13 @@ pub(super) fn check_parts(table: &TableInfo, index: &IndexInfo) -> Result<()> {
             column: part.name.original.clone(),
         };
         let column = table.columns.get(part.offset).ok_or_else(missing)?;
-        check_indexed_column(column, index.spatial)?;
-        if part.length < 0 && column.field_type.is_blob() && !index.spatial {
+        check_indexed_column(column, index.is_spatial())?;
+        if part.length < 0 && column.field_type.is_blob() && !index.is_spatial() {
             return Err(DdlError::BlobKeyWithoutLength {
                 column: column.name.original.clone(),
             });
         }
-        if !index.spatial {
+        if !index.is_spatial() {
             total_bytes += key_bytes(&column.field_type, part.length);
         }
     }

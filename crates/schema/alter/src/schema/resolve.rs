@@ -63,7 +63,7 @@ pub(super) fn resolve(table: &TableInfo, action: &AlterAction) -> Result<Resolve
         AlterAction::DropPrimaryKey => Ok(drop_primary_key(table)?),
         AlterAction::RenameIndex { from, to } => Ok(rename_index(table, from, to)?),
         AlterAction::RebuildIndex { name } => match find_index(table, name)? {
-            index if index.spatial || index.vector.is_some() => Ok(ResolvedIds::index(index.id)),
+            index if index.is_spatial() || index.is_vector() => Ok(ResolvedIds::index(index.id)),
             _ => Err(DdlError::unsupported("REBUILD of an index that is not SPATIAL or VECTOR").into()),
         },
         AlterAction::IndexVisibility { name, invisible } => {

@@ -70,7 +70,7 @@ pub(super) fn check_indexed_column(column: &ColumnInfo, is_spatial: bool) -> Res
 /// Rejects a change of the SRID attribute of a column that keeps its SPATIAL index.
 pub(super) fn check_indexed_srids(before: &TableInfo, after: &TableInfo) -> Result<()> {
     let is_retained = |index: &&IndexInfo| {
-        index.spatial
+        index.is_spatial()
             && before
                 .index_by_id(index.id)
                 .is_some_and(|old| old.building_job.is_none())

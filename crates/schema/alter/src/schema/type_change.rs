@@ -319,8 +319,8 @@ fn add_shadow_indexes(
             condition: None,
             global: index.is_global(),
             implicit: index.implicit,
-            fulltext: index.fulltext.clone(),
-            spatial: index.spatial,
+            fulltext: index.kind.fulltext().cloned().map(Box::new),
+            spatial: index.is_spatial(),
             vector: index.vector_metric(),
             using_btree: index.using_btree,
             if_not_exists: false,
@@ -400,7 +400,7 @@ pub(super) fn publish_shadow(table: &mut TableInfo, subjob: &SubJob, original_id
         index.id = shadow.id;
         index.value_version = shadow.value_version;
         index.global = shadow.global;
-        (index.vector, index.has_cells) = (shadow.vector, shadow.has_cells);
+        index.kind = shadow.kind;
         index.columns = shadow.columns;
         return Ok(());
     }

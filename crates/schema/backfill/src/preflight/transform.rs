@@ -117,14 +117,14 @@ impl TransformStage {
             Transform::Repartition(table) => {
                 // The copier writes no entries here, so a worker need not load the models of VECTOR indexes.
                 let mut table = table.clone();
-                table.indexes.retain(|index| index.vector.is_none());
+                table.indexes.retain(|index| !index.is_vector());
                 table.retained_indexes.clear();
                 if let Some(layout) = table
                     .repartition_target
                     .as_mut()
                     .and_then(|new| new.layout.as_mut())
                 {
-                    layout.table.indexes.retain(|index| index.vector.is_none());
+                    layout.table.indexes.retain(|index| !index.is_vector());
                 }
                 let (copier, target) = RepartitionCopier::for_repartitioning(&table)?
                     .zip(table.after_repartitioning())

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{IndexInfo, UnknownFields};
+use super::UnknownFields;
 
 /// The rules that turn a row's text into the entries of a FULLTEXT index. They are fixed when the index is
 /// created, because writers and queries must find the same words as the index build.
@@ -56,16 +56,4 @@ pub struct StopwordList {
     pub words: Vec<String>,
     /// The name of the collation in which words are compared with the list.
     pub collation: String,
-}
-
-impl IndexInfo {
-    pub fn is_fulltext(&self) -> bool {
-        self.fulltext.is_some()
-    }
-
-    /// Returns whether the index's keys are the values of its columns, so that it can serve lookups, ordering
-    /// and statistics. The keys of the other kinds are words, cells or lists.
-    pub fn has_column_keys(&self) -> bool {
-        !self.is_fulltext() && !self.spatial && self.vector.is_none()
-    }
 }

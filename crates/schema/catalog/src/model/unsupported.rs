@@ -191,14 +191,14 @@ impl IndexInfo {
             let what = format!("a global index of version {}", self.global.version);
             found.push(UnusableReason::feature(&what, UnsupportedScope::Data));
         }
-        if let Some(fulltext) = &self.fulltext {
+        if let Some(fulltext) = self.kind.fulltext() {
             if fulltext.version > FulltextInfo::VERSION {
                 let what = format!("a FULLTEXT index of version {}", fulltext.version);
                 found.push(UnusableReason::feature(&what, UnsupportedScope::Data));
             }
             obstacles_in(&fulltext.unknown, &[], &mut found);
         }
-        if let Some(vector) = &self.vector {
+        if let Some(vector) = self.kind.vector() {
             obstacles_in(&vector.unknown, &[], &mut found);
         }
         obstacles_in(&unknown, OF_INDEX, &mut found);

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use ilmenite_types::FieldType;
 use ilmenite_vector::{DEFAULT_TARGET_RECALL, MIN_TRAINING_ROWS, Metric, Model};
 use serde::{Deserialize, Serialize};
 
@@ -77,16 +78,16 @@ impl PartialEq for ModelRef {
 
 impl IndexInfo {
     pub fn vector_metric(&self) -> Option<VectorMetric> {
-        self.vector.as_ref().map(|vector| vector.metric)
+        self.kind.vector().map(|vector| vector.metric)
     }
 
     pub fn vector_model(&self) -> Option<&ModelRef> {
-        self.vector.as_ref()?.model.as_ref()
+        self.kind.vector()?.model.as_ref()
     }
 
     /// Describes the training of a VECTOR index, or a SPATIAL index's lack of entries. It is empty otherwise.
     pub fn search_status(&self) -> String {
-        match (&self.vector, self.vector_model().map(ModelRef::get)) {
+        match (self.kind.vector(), self.vector_model().map(ModelRef::get)) {
             (Some(vector), Some(Some(model))) => {
                 let (rows, lists, (width, recall)) = (
                     vector.trained_rows,
@@ -98,15 +99,27 @@ impl IndexInfo {
             (Some(_), None) => {
                 format!("untrained; searches are exact until there are {MIN_TRAINING_ROWS} usable vectors")
             }
-            (None, _) if self.has_cells || !self.spatial => String::new(),
+            (None, _) if self.has_cells() || !self.is_spatial() => String::new(),
             _ => "unusable until it is built by ALTER TABLE ... ALTER INDEX ... REBUILD".into(),
         }
     }
 
-    /// Prepares the copy of a definition for new entries, which need not match those of the original.
-    pub fn reset_entry_rules(&mut self) {
-        self.vector = self.vector_metric().map(VectorInfo::untrained);
-        self.has_cells = self.spatial;
+    /// Returns the dimension that the vectors of a VECTOR index must have, unless `dimension` is allowed. An index of
+    /// an earlier release may have been trained for less than its column's dimension, and then allows both.
+    pub fn required_dimension(&self, column: &FieldType, dimension: usize) -> Option<usize> {
+        let trained = self
+            .vector_model()
+            .and_then(ModelRef::get)
+            .map(|model| model.dimension());
+        let declared = column.vector_dimension()?;
+        // These are the dimensions of a column whose definition gives none.
+        let is_open = [
+            FieldType::DEFAULT_VECTOR_DIMENSION,
+            FieldType::MAX_VECTOR_DIMENSION,
+        ]
+        .contains(&declared);
+        let required = trained.or((!is_open).then_some(declared as usize))?;
+        (dimension != required && dimension != declared as usize).then_some(required)
     }
 }
 

@@ -82,10 +82,10 @@ async fn sequence_values_are_unique_across_nodes() {
     nodes[1].refresh().await.unwrap();
     assert_eq!(nodes[1].next_value(id).await.unwrap(), Some(500_100));
     // SETVAL only moves the sequence forwards.
-    assert!(nodes[0].set_value(id, 600_001).await.unwrap());
+    assert!(nodes[0].set_value(id, 600_001, true).await.unwrap());
     assert_eq!(nodes[0].next_value(id).await.unwrap(), Some(600_005));
-    assert!(!nodes[0].set_value(id, 500_000).await.unwrap());
-    assert!(nodes[0].set_value(id, 999_995).await.unwrap());
+    assert!(!nodes[0].set_value(id, 500_000, true).await.unwrap());
+    assert!(nodes[0].set_value(id, 999_995, true).await.unwrap());
     assert_eq!(nodes[0].next_value(id).await.unwrap(), Some(1_000_000));
     assert_eq!(nodes[0].next_value(id).await.unwrap(), None);
 }

@@ -24,7 +24,7 @@ impl Worker {
         let table = table
             .ok_or_else(|| DdlError::bug(format!("table {} of a running job is missing", job.table_id)))?;
         for index in &table.indexes {
-            if index.vector.is_some() && index.building_job == Some(job.id) {
+            if index.is_vector() && index.building_job == Some(job.id) {
                 match self
                     .stop
                     .run_until_cancelled(self.backfill.train(&table, index, interrupt))
@@ -70,7 +70,7 @@ impl Step<'_> {
             if let Some(model) = &trained.model {
                 model.save(self.txn)?;
             }
-            index.vector = Some(trained.clone());
+            index.kind = ilmenite_catalog::IndexKind::Vector(trained.clone());
             let message = format!("Index '{}': {}", index.name, index.search_status());
             self.job
                 .warnings

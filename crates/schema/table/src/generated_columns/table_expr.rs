@@ -23,7 +23,7 @@ pub enum ExprOwner<'a> {
 
 /// The functions that a DEFAULT expression may call even though they are session-dependent or
 /// non-deterministic.
-const FUNCTIONS_ALLOWED_IN_DEFAULTS: [&str; 20] = [
+const FUNCTIONS_ALLOWED_IN_DEFAULTS: [&str; 22] = [
     "NEXTVAL",
     "NOW",
     "SYSDATE",
@@ -40,6 +40,8 @@ const FUNCTIONS_ALLOWED_IN_DEFAULTS: [&str; 20] = [
     "UNIX_TIMESTAMP",
     "RAND",
     "UUID",
+    "UUID_V4",
+    "UUID_V7",
     "UUID_SHORT",
     "RANDOM_BYTES",
     "DATABASE",

@@ -54,7 +54,7 @@ pub fn check_partitions(table: &TableInfo) -> Result<()> {
     if table
         .indexes
         .iter()
-        .any(|index| index.vector.is_some() && index.is_global())
+        .any(|index| index.is_vector() && index.is_global())
     {
         return Err(SqlError::not_supported_yet("GLOBAL VECTOR indexes").into());
     }

@@ -237,7 +237,7 @@ impl Sequences for JobSequences {
         Err(SqlError::bug("a default calls LASTVAL"))
     }
 
-    fn set(self: Arc<Self>, _: [String; 2], _: i64) -> SequenceFuture {
+    fn set(self: Arc<Self>, _: [String; 2], _: i64, _: bool) -> SequenceFuture {
         Box::pin(async { Err(SqlError::bug("a default calls SETVAL")) })
     }
 }

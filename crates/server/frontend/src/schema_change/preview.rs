@@ -488,7 +488,7 @@ fn superfluous(before: &TableInfo, after: &TableInfo) -> Vec<PreviewRow> {
         // If two indexes are identical, the newer one is reported as redundant.
         let is_more = wider.columns.len() > index.columns.len() || wider.unique || wider.id < index.id;
         // MATCH needs a FULLTEXT index on exactly its columns, so a wider one cannot replace it.
-        let is_twin = index.begins_with(wider) && index.fulltext == wider.fulltext;
+        let is_twin = index.begins_with(wider) && index.kind.fulltext() == wider.kind.fulltext();
         serves && is_more && wider.begins_with(index) && (index.has_column_keys() || is_twin)
     };
     let found = after

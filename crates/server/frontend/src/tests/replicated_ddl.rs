@@ -419,7 +419,7 @@ async fn mariadb_dialect_is_followed() {
     for part in [
         "REFERENCES `p` (`id`) ON DELETE CASCADE",
         "KEY `k` (`g`)",
-        "utf8mb4_0900_bin",
+        "utf8mb4_nopad_bin",
     ] {
         assert!(created.contains(part) && !created.contains("CHECK"), "{created}");
     }

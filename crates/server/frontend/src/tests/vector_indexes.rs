@@ -65,6 +65,14 @@ async fn searches_agree_with_exact_ones_and_see_their_own_writes() {
             "WHERE tenant = 'few' ORDER BY DISTANCE(v, ?, 'DOT') DESC LIMIT 8",
             "ORDER BY DISTANCE(v, ?, 'DOT') DESC LIMIT 5",
             "ORDER BY VEC_L2_DISTANCE(v, (SELECT v FROM t WHERE id = 5)), id LIMIT 5",
+            "ORDER BY 1 - VEC_L2_DISTANCE(v, ?) DESC LIMIT 5",
+            "ORDER BY 1 / (1 + VEC_L2_DISTANCE(v, ?)) DESC LIMIT 25",
+            "WHERE VEC_L2_DISTANCE(v, ?) < 0.2 ORDER BY VEC_L2_DISTANCE(v, ?) LIMIT 50",
+            "WHERE VEC_L2_DISTANCE(v, ?) < 0 ORDER BY VEC_L2_DISTANCE(v, ?) LIMIT 5",
+            "LEFT JOIN numbers ON n = id ORDER BY VEC_L2_DISTANCE(v, ?), id LIMIT 5",
+            "STRAIGHT_JOIN numbers ON n = id * 2 AND n % 11 = 0 ORDER BY VEC_L2_DISTANCE(v, ?), id LIMIT 5",
+            "WHERE EXISTS (SELECT 1 FROM numbers WHERE n = id + 1 AND n % 5 = 0) ORDER BY VEC_L2_DISTANCE(v, ?), id LIMIT 5",
+            "WHERE id + 0 IN (SELECT n * 5 FROM numbers) ORDER BY VEC_L2_DISTANCE(v, ?), id LIMIT 5",
         ] {
             assert_nearest(a, rest).await;
         }
@@ -80,8 +88,14 @@ async fn searches_agree_with_exact_ones_and_see_their_own_writes() {
                 .unwrap()
                 .contains("VectorSearch")
         );
+        // The index was trained for three dimensions, and the column allows four.
+        assert_eq!(fails(a, "INSERT INTO t VALUES (-5, 't1', '[1,2]')").await, 1292);
+        assert_eq!(fails(a, "UPDATE t SET v = '[1,2]' WHERE id = 5").await, 1292);
+        let before = rows(a, &search).await;
         ok(a, "INSERT INTO t VALUES (-5, 't1', '[1,2,3,4]')").await;
-        assert_eq!(fails(a, &search).await, 1210);
+        assert_nearest(a, "ORDER BY VEC_L2_DISTANCE(v, ?), id LIMIT 5").await;
+        assert_eq!(rows(a, &search).await.len(), before.len());
+        assert_eq!(fails(a, &search.replace(QUERY, "'[1,2]'")).await, 1210);
         ok(a, "COMMIT").await;
         ok(a, "ADMIN CHECK TABLE t").await;
     }
@@ -157,7 +171,11 @@ async fn stale_models_are_detected_replaced_and_deleted() {
     let node = Node::open().await;
     let a = &mut node.session();
     numbers(a).await;
-    create(a, "PRIMARY KEY (id)", "").await;
+    // The index of an emptied table takes its dimension from the column.
+    let columns = COLUMNS.replace("VECTOR(4)", "VECTOR(3)");
+    ok(a, &format!("CREATE TABLE t ({columns}, PRIMARY KEY (id))")).await;
+    ok(a, FILL).await;
+    ok(a, "ALTER TABLE t ADD VECTOR INDEX e (v) M=8").await;
     let added = last_job(a).await;
     for (sql, reason) in [
         (

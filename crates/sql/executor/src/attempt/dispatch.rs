@@ -11,6 +11,7 @@ use ilmenite_table::take_snapshot;
 
 use super::{AttemptContext, AttemptResult};
 use crate::dml::context::DmlContext;
+use crate::dml::returning::ReturnedRows;
 use crate::dml::visibility::{observes_writes, scans_of};
 use crate::dml::write_context::WriteContext;
 use crate::dml::{delete, insert_source, update};
@@ -104,7 +105,10 @@ impl AttemptContext<'_> {
     ) -> Result<AttemptResult> {
         use PlannedStatementKind as Kind;
         let cx = &mut DmlContext::new(self, transaction, observes_writes(planned));
-        Ok(match &planned.kind {
+        cx.returned = planned
+            .returning()
+            .map(|clause| ReturnedRows::new(clause, cx.env()));
+        let result = match &planned.kind {
             Kind::Query { plan, .. } => {
                 let (rows, found) = query::read_buffered(plan, &self.reading_through(&cx.txn)).await?;
                 AttemptResult::Locked {
@@ -116,6 +120,10 @@ impl AttemptContext<'_> {
             Kind::Insert(plan) => insert_source::run(cx, plan).await?,
             Kind::Update(plan) => update::run(cx, plan).await?,
             Kind::Delete(plan) => delete::run(cx, plan).await?,
+        };
+        Ok(match cx.returned.take() {
+            Some(returned) => returned.finish(result),
+            None => result,
         })
     }
 }

@@ -8,7 +8,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::Op;
 use ilmenite_plan::{AssignmentPlan, EvalRequirements, RowCheck, Slot};
 use ilmenite_table::{
-    Partitioner, Row as WriteRow, RowChange, RowOutcome, exceeds_column_type, is_same_value,
+    Partitioner, Row as WriteRow, RowChange, RowOutcome, WritableTable, exceeds_column_type, is_same_value,
 };
 use ilmenite_types::Datum;
 
@@ -19,7 +19,6 @@ use super::not_null::NotNullRules;
 use super::target::{StoredRow, Target};
 use super::write_context::WriteContext;
 use crate::result::Row;
-use crate::table_cache::WritableTable;
 
 /// The update of one row.
 pub(super) struct RowUpdate {
@@ -225,6 +224,7 @@ impl<'p> RowAssigner<'p> {
             if !write.accepts(table.writer.derive_updated(new, old, write.eval))? {
                 return Ok(Validation::Skipped);
             }
+            super::vector_dimensions::check(table.info(), new, Some(old))?;
             if changed(old, new) {
                 return changed_handle(table, found.table, &found.handle, new, write)
                     .await

@@ -8,10 +8,10 @@ use std::ops::Range;
 use ilmenite_catalog::{Catalog, IdLayout};
 use ilmenite_error::Result;
 use ilmenite_expr::{EvalContext, SqlMode};
+use ilmenite_table::WritableTable;
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use super::column_values::converted;
-use crate::table_cache::WritableTable;
 
 /// The allocator and settings for AUTO_INCREMENT values and row IDs.
 #[derive(Clone, Copy)]

@@ -20,14 +20,13 @@ use ilmenite_codec::key;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_store::{Timestamp, Transaction};
 use ilmenite_table::{
-    ChildAction, ChildRowSearch, OldRow, RowChange, RowOutcome, WriteOptions, cascade_order,
+    ChildAction, ChildRowSearch, OldRow, RowChange, RowOutcome, WritableTable, WriteOptions, cascade_order,
     referenced_columns,
 };
 use ilmenite_types::Datum;
 
 use super::write_context::WriteContext;
 use crate::result::Row;
-use crate::table_cache::WritableTable;
 use child_rows::ChildRows;
 
 /// The maximum number of levels that a change may cascade through, as in MySQL.

@@ -2,10 +2,9 @@
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{EvalContext, Expr, convert_for_column};
+use ilmenite_table::WritableTable;
 use ilmenite_types::{Datum, FieldType, Time, TimeKind, TypeCode};
 use jiff::tz::TimeZone;
-
-use crate::table_cache::WritableTable;
 
 /// Converts a value to a column's type. NULL stays NULL.
 pub(crate) fn converted(

@@ -16,6 +16,7 @@ pub(crate) struct DmlContext<'a> {
     pub observes_writes: bool,
     /// Whether expressions read only committed data, as the statement's input does.
     pub reads_committed: bool,
+    pub returned: Option<super::returning::ReturnedRows<'a>>,
 }
 
 impl<'a> DmlContext<'a> {
@@ -33,6 +34,7 @@ impl<'a> DmlContext<'a> {
             txn,
             observes_writes,
             reads_committed: false,
+            returned: None,
         }
     }
 

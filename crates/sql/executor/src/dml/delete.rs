@@ -16,6 +16,7 @@ use super::visibility::{is_self_joined, may_write_first};
 use crate::attempt::AttemptResult;
 use crate::result::Row;
 use crate::row_queue::RowQueue;
+use crate::runtime::row_bytes;
 
 /// Deletes the rows of one target while the input is read, and then those of each other target.
 pub(crate) async fn run<'a>(cx: &mut DmlContext<'a>, plan: &'a DeletePlan) -> Result<AttemptResult> {
@@ -82,7 +83,8 @@ pub(crate) async fn run<'a>(cx: &mut DmlContext<'a>, plan: &'a DeletePlan) -> Re
 /// The state of a DELETE for one of its targets.
 struct Deleter<'a> {
     target: Target<'a>,
-    batch: WriteBatch<StoredRow>,
+    /// Each row has the values of the RETURNING clause, whose subqueries must still see what the deletion removes.
+    batch: WriteBatch<(StoredRow, Option<Row>)>,
     /// The number of rows that the statement has deleted.
     deleted: u64,
     /// The number of rows of this target that IGNORE has left in place.
@@ -105,8 +107,13 @@ impl<'a> Deleter<'a> {
     }
 
     async fn push(&mut self, cx: &mut DmlContext<'_>, mut row: StoredRow) -> Result<()> {
-        let bytes = row.memory_bytes();
-        if self.target.before_delete(cx, &mut row).await? && self.batch.push(cx, row, bytes) {
+        let target = &self.target;
+        if !target.before_delete(cx, &mut row).await? {
+            return Ok(());
+        }
+        let returned = cx.returning(|| target.shown(&target.decode(&row)?)).await?;
+        let bytes = row.memory_bytes() + returned.as_ref().map_or(0, |values| row_bytes(values));
+        if self.batch.push(cx, (row, returned), bytes) {
             self.flush(cx).await?;
         }
         Ok(())
@@ -118,13 +125,16 @@ impl<'a> Deleter<'a> {
         let Some(batch) = self.batch.close(&Ok(()), target.write.eval) else {
             return Ok(());
         };
-        let changes = Vec::from_iter(batch.rows.iter().map(|batched| target.deletion(&batched.row)));
+        let changes = Vec::from_iter(batch.rows.iter().map(|batched| target.deletion(&batched.row.0)));
         let mut outcomes = target.apply(cx, &changes, target.write.options_utc()).await?;
         for batched in &batch.rows {
             batched.resume(target.write.eval);
             let outcome = outcomes.take()?;
             self.refused += u64::from(!matches!(outcome, RowOutcome::Written | RowOutcome::Missing));
-            self.deleted += u64::from(target.after_delete(cx, &batched.row, outcome).await?);
+            if target.after_delete(cx, &batched.row.0, outcome).await? {
+                self.deleted += 1;
+                cx.add_returned(batched.row.1.clone())?;
+            }
         }
         batch.finish();
         cx.end_batch(self.deleted).await

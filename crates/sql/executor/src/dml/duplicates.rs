@@ -4,7 +4,7 @@ use bytes::Bytes;
 use ilmenite_catalog::TriggerEvent::Delete;
 use ilmenite_error::{Error, Result};
 use ilmenite_plan::OnDuplicatePlan;
-use ilmenite_table::{RowChange, RowOutcome};
+use ilmenite_table::{RowChange, RowOutcome, WritableTable};
 use ilmenite_types::Datum;
 
 use super::assignments::{RowAssigner, RowUpdate, Validation};
@@ -13,7 +13,6 @@ use super::column_values::changed;
 use super::context::DmlContext;
 use super::summary::InsertSummary;
 use super::target::{StoredRow, Target};
-use crate::table_cache::WritableTable;
 
 /// An upper bound on the conflicting rows that REPLACE deletes for one new row. Deleting one may reveal
 /// another, but there is at most one per unique key.
@@ -166,14 +165,18 @@ impl<'p> DuplicateUpdate<'p> {
             Validation::Unchanged => {
                 // MySQL counts one row if a trigger or a replaced NULL reverts the statement's change.
                 summary.affected += u64::from(update.is_stamped) + u64::from(cx.env().settings.found_rows);
-                Ok(false)
+                cx.return_row(|| target.shown(&update.old)).await.map(|()| false)
             }
             Validation::Changed(handle) => {
                 let outcome = target
                     .apply(cx, &[update.as_change(&handle)], target.write.options_utc())
                     .await?
                     .take()?;
-                target.after_update(cx, &update, outcome).await
+                let is_updated = target.after_update(cx, &update, outcome).await?;
+                if is_updated {
+                    cx.return_row(|| target.shown(&update.new)).await?;
+                }
+                Ok(is_updated)
             }
         }
     }

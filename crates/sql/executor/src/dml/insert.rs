@@ -135,6 +135,7 @@ impl<'a> Inserter<'a> {
         {
             return Ok(());
         }
+        super::vector_dimensions::check(table.info(), &values, None)?;
         let bytes = row_bytes(&values) + row_bytes(&extra);
         let row = NewRow {
             wanted_ids: needs_id.then_some(self.expected_ids),
@@ -377,7 +378,8 @@ impl<'a> Inserter<'a> {
             let new = row.values[..self.target.table.public].to_vec();
             self.target.fire(cx, (After, Insert), None, Some(new)).await?;
         }
-        Ok(())
+        cx.return_row(|| Ok(row.values[..self.target.table.public].to_vec()))
+            .await
     }
 
     /// Handles a refused row, and returns whether it has been inserted after all.

@@ -105,13 +105,13 @@ impl<'a> RowBuilder<'a> {
             }
             self.end_row(cx, row, Row::new()).await?;
         }
-        let Some(LiteralRows { values, text_type }) = literals else {
+        let Some(LiteralRows { values, text_types }) = literals else {
             return Ok(());
         };
         let number_type = FieldType::new(TypeCode::LongLong);
         for values in values.chunks(plan.columns.len().max(1)) {
             let mut row = self.begin_row(cx).await?;
-            for (&column, value) in plan.columns.iter().zip(values) {
+            for ((&column, value), text_type) in plan.columns.iter().zip(values).zip(text_types) {
                 let ty = if matches!(value, Datum::Bytes(_)) {
                     text_type
                 } else {

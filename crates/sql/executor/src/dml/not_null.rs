@@ -3,11 +3,11 @@
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
+use ilmenite_table::WritableTable;
 use ilmenite_types::{Datum, TypeCode};
 
 use super::column_values::{default_value, is_invalid_null, null_field_value, null_replacement};
 use super::target::Target;
-use crate::table_cache::WritableTable;
 
 /// How a statement treats the NOT NULL columns that lack a value.
 #[derive(Default)]

@@ -11,7 +11,7 @@ use ilmenite_codec::key::{self, TableKey};
 use ilmenite_error::{Error, Result};
 use ilmenite_plan::{ResolvedTable, TargetTable};
 use ilmenite_store::TxnMode;
-use ilmenite_table::{OldRow, RowChange, RowOutcome, WriteOptions};
+use ilmenite_table::{OldRow, RowChange, RowOutcome, WritableTable, WriteOptions};
 use ilmenite_types::{Datum, TimeKind};
 use jiff::tz::TimeZone;
 
@@ -20,7 +20,6 @@ use super::write_context::WriteContext;
 use crate::result::Row;
 use crate::retry::Retries;
 use crate::shared_transaction::{TriggerCall, TxnHandle};
-use crate::table_cache::WritableTable;
 
 /// A row to update or delete.
 pub(super) struct StoredRow {

@@ -4,12 +4,11 @@ use ilmenite_catalog::{SchemaState, TableId, TableInfo};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::EvalContext;
 use ilmenite_store::{Timestamp, Transaction, TxnMode};
-use ilmenite_table::{DuplicateHandling, RowOutcome, WriteOptions};
+use ilmenite_table::{DuplicateHandling, RowOutcome, WritableTable, WriteOptions};
 use ilmenite_types::Datum;
 
 use super::auto_increment::RowNumbering;
 use crate::env::StatementEnv;
-use crate::table_cache::WritableTable;
 
 /// The errors that make IGNORE skip a whole row: CHECK violations, and values that a functional or
 /// multi-valued index cannot store.

@@ -13,6 +13,7 @@ use ilmenite_formats::{CsvSyntax, LoadDataClauses, Record, RecordReader};
 use ilmenite_parser::LoadData;
 use ilmenite_plan::{LoadItem, LoadPlan};
 use ilmenite_store::KvBatch;
+use ilmenite_table::WritableTable;
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use super::encoding::{binary_value, text_value, variable_value};
@@ -24,7 +25,6 @@ use crate::dml::column_values::{
     null_field_value, omitted_value, waits,
 };
 use crate::result::Row;
-use crate::table_cache::WritableTable;
 
 /// The number of rows that a dry run keeps for display.
 const ROWS_SHOWN: usize = 5;

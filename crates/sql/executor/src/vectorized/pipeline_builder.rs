@@ -6,8 +6,11 @@ use ilmenite_base::lanes::{self, Lane};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::vectorized::Batch;
 use ilmenite_expr::{AggregateCall, Comparer, Expr};
-use ilmenite_plan::{Aggregate, EvalRequirements, Join, JoinKind, JoinMethod, Node, NodeKind, Slot};
+use ilmenite_plan::{
+    Aggregate, EvalRequirements, Join, JoinKind, JoinMethod, Node, NodeKind, Slot, vectorizable,
+};
 
+use super::adaptive_join;
 use super::column_pruning::NeededSlots;
 use super::groups::{Grouping, Groups};
 use super::join::{HashStep, JoinOutputSpec};
@@ -17,7 +20,6 @@ use super::runtime_filter::RuntimeFilter;
 use super::scan::TableSource;
 use super::semi_join::SemiStep;
 use super::stream::{Pipeline, Source, Step, Stream};
-use super::{adaptive_join, eligibility};
 use crate::build::{build, build_rows};
 use crate::index_intersection::IntersectedRowKeys;
 use crate::runtime::{Executor, MemoryGuard, Runtime};
@@ -39,7 +41,7 @@ fn pipeline<'f>(
     rt: &'f Runtime<'_>,
 ) -> BoxFuture<'f, Result<Pipeline>> {
     Box::pin(async move {
-        if !eligibility::runs_in_columns(node) {
+        if !vectorizable::runs_in_columns(node) {
             let (batches, memory) = rows_of(node, needed, &[], rt).await?;
             return Ok(Pipeline::of_kept(batches, Some(memory)));
         }
@@ -159,7 +161,7 @@ async fn rows_of(
     filters: &[RuntimeFilter],
     rt: &Runtime<'_>,
 ) -> Result<(Vec<Batch>, MemoryGuard)> {
-    if eligibility::runs_in_columns(node) {
+    if vectorizable::runs_in_columns(node) {
         return all_of(pipeline(node, needed, filters, rt).await?, u64::MAX, rt).await;
     }
     batches_of(build(node)?, rt).await

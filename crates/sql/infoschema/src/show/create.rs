@@ -428,15 +428,13 @@ pub fn key_line(key: &Key<'_>) -> String {
     let mut line = match (key.primary, key.unique) {
         (true, _) => format!("PRIMARY KEY ({parts})"),
         (false, true) => format!("UNIQUE KEY {} ({parts})", identifier(key.name)),
-        (false, false) if key.fulltext.is_some() => {
-            format!("FULLTEXT KEY {} ({parts})", identifier(key.name))
+        (false, false) if !key.kind.has_column_keys() => {
+            format!("{} KEY {} ({parts})", key.kind.name(), identifier(key.name))
         }
-        (false, false) if key.vector.is_some() => format!("VECTOR KEY {} ({parts})", identifier(key.name)),
-        (false, false) if key.spatial => format!("SPATIAL KEY {} ({parts})", identifier(key.name)),
         (false, false) => format!("KEY {} ({parts})", identifier(key.name)),
     };
-    if let Some(metric) = key.vector {
-        let _ = write!(line, " `DISTANCE`='{}'", metric.name());
+    if let Some(vector) = key.kind.vector() {
+        let _ = write!(line, " `DISTANCE`='{}'", vector.metric.name());
     }
     if key.using_btree {
         line.push_str(" USING BTREE");
@@ -453,7 +451,9 @@ pub fn key_line(key: &Key<'_>) -> String {
     if !key.visible {
         line.push_str(" /*!80000 INVISIBLE */");
     }
-    if let Some(ilmenite_catalog::FulltextParser::Ngram { .. }) = key.fulltext {
+    if let Some(ilmenite_catalog::FulltextParser::Ngram { .. }) =
+        key.kind.fulltext().map(|settings| settings.parser)
+    {
         line.push_str(" /*!50100 WITH PARSER `ngram` */ ");
     }
     if key.global {

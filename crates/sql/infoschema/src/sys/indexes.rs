@@ -86,11 +86,7 @@ fn redundant_indexes(ctx: &SessionContext, _: &VirtualFilter) -> Result<Vec<Row>
         let mut keys = keys(&table);
         keys.retain(|key| {
             let has_only_columns = key.parts.iter().all(|part| part.expression().is_none());
-            has_only_columns
-                && key.fulltext.is_none()
-                && !key.spatial
-                && key.vector.is_none()
-                && key.condition.is_empty()
+            has_only_columns && key.kind.has_column_keys() && key.condition.is_empty()
         });
         keys.sort_by_key(|key| key.name.to_lowercase());
         for key in &keys {

@@ -4,7 +4,7 @@ use ilmenite_catalog::{IndexId, IndexInfo, TableInfo};
 use ilmenite_error::Result;
 use ilmenite_expr::{EvalContext, Expr};
 
-use super::{Limit, Slot, TableScan};
+use super::{Limit, Node, NodeKind, Slot, TableScan};
 use crate::{AccessPath, ColumnBound, KeyBuilder, PartitionedScan};
 
 /// A search that returns only the rows that are probably among the nearest, in any order. The sort above it
@@ -20,7 +20,11 @@ pub struct NearestSearch {
     pub slot: Slot,
     /// All predicates on the table.
     pub filter: Vec<Expr>,
+    /// The predicates of `filter` that reject every row beyond some distance.
+    pub thresholds: Vec<Expr>,
     pub limit: Limit,
+    /// Whether joins above the scan can discard rows. The sort above them then repeats the search for more rows.
+    pub is_joined: bool,
     /// Whether further sort keys choose among rows with equal distances.
     pub keeps_ties: bool,
     pub descending: bool,
@@ -71,6 +75,19 @@ impl TableScan {
             (Some(search), _) => self.table.index_by_id(search.index),
             (_, AccessPath::Index { index, .. }) => self.table.index_by_id(*index),
             (_, AccessPath::Table { .. }) => None,
+        }
+    }
+}
+
+impl Node {
+    /// Returns whether the rows come from a join with a vector search, which may have to be repeated.
+    pub fn has_joined_search(&self) -> bool {
+        match &self.kind {
+            NodeKind::Table(scan) => scan.nearest.as_ref().is_some_and(|search| search.is_joined),
+            NodeKind::Filter { input, .. } | NodeKind::Project { input, .. } => input.has_joined_search(),
+            NodeKind::SemiJoin(join) => join.input.has_joined_search(),
+            NodeKind::Join(join) => join.left.has_joined_search() || join.right.has_joined_search(),
+            _ => false,
         }
     }
 }

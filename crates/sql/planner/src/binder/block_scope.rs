@@ -129,6 +129,11 @@ impl Scope for BlockScope<'_, '_> {
         self.binder.named(self.level, name, self.alone)
     }
 
+    fn indexed_metric(&self, column: &Expr) -> Option<ilmenite_vector::Metric> {
+        let (_, index) = self.binder.blocks[self.level].vector_indexes(column).next()?;
+        Some(index.vector_metric()?.distance())
+    }
+
     fn inserted_value(&mut self, name: &ColumnName<'_>) -> Result<Expr> {
         // Outside ON DUPLICATE KEY UPDATE, VALUES() returns NULL, as in MySQL.
         Ok(self

@@ -6,6 +6,7 @@ mod assignment;
 mod check_option;
 pub(super) mod insert;
 pub(crate) mod load;
+mod returning;
 pub(super) mod row_order;
 mod source_columns;
 mod updatable_view;

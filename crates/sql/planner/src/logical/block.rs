@@ -207,3 +207,36 @@ impl QueryBlock {
         found
     }
 }
+
+impl QueryBlock {
+    /// Returns the public VECTOR indexes on `column` with their source, if it is a column of a table.
+    pub(crate) fn vector_indexes(
+        &self,
+        column: &Expr,
+    ) -> impl Iterator<Item = (usize, &ilmenite_catalog::IndexInfo)> {
+        let owner = match column.op {
+            Op::Column { slot, .. } => self.owner(slot),
+            _ => None,
+        };
+        let of_table = owner.and_then(|(source, at)| Some((source, at, self.sources[source].table()?)));
+        of_table.into_iter().flat_map(|(source, at, table)| {
+            let indexes =
+                table.info.indexes.iter().filter(|index| {
+                    index.is_vector() && index.state == ilmenite_catalog::SchemaState::Public
+                });
+            indexes
+                .filter(move |index| index.columns.last().is_some_and(|part| part.offset == at))
+                .map(move |index| (source, index))
+        })
+    }
+
+    /// Returns the source whose VECTOR index can provide the first rows in `order`.
+    pub(crate) fn searched_source(&self, order: &[(Expr, bool)]) -> Option<usize> {
+        let (key, descending) = order.first()?;
+        let (call, metric) = key.vector_order(*descending)?;
+        let mut indexes = call.args.iter().flat_map(|arg| self.vector_indexes(arg));
+        let (source, _) =
+            indexes.find(|(_, index)| index.vector_metric().is_some_and(|own| own.distance() == metric))?;
+        (self.optional >> source & 1 == 0).then_some(source)
+    }
+}

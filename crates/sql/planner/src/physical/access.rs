@@ -21,13 +21,13 @@ use ilmenite_expr::{Expr, Op};
 use ilmenite_plan::expr_analysis::walk;
 use ilmenite_plan::{
     AccessPath, Candidate, ColumnBound, EntryReader, FulltextScan, Optimization, PartitionedScan,
-    ProbedRange, ResolvedTable, ScanDecoders, ScanForecast, SearchDriver, Slot, TableScan,
+    ProbedRange, ResolvedTable, ScanDecoders, ScanForecast, SearchDriver, Slot, TableScan, cost,
 };
 use ilmenite_table::Partitioner;
 
+use super::Planner;
 use super::candidates::best_of;
 use super::cardinality::SelectivityEstimator;
-use super::{Planner, cost};
 use crate::condition::has_op;
 use crate::logical::block::QueryBlock;
 use crate::logical::source::Source;
@@ -447,7 +447,7 @@ impl<'a> AccessPathSelector<'a> {
 
     /// Returns the slots of the columns whose full values are stored in every entry of the key.
     fn slots_held(&self, key: &AccessKey<'_>) -> Vec<Slot> {
-        if key.index.is_some_and(|index| index.spatial) {
+        if key.index.is_some_and(|index| index.is_spatial()) {
             return Vec::new();
         }
         let own = key.index.map_or(key.columns.len(), |index| index.columns.len());
@@ -496,7 +496,7 @@ impl<'a> AccessPathSelector<'a> {
             }
         }
         if let Some(estimate) = &self.estimate
-            && !key.index.is_some_and(|index| index.spatial)
+            && !key.index.is_some_and(|index| index.is_spatial())
         {
             return (stats.rows * estimate.within(bounds)).max(1.0);
         }

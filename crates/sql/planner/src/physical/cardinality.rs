@@ -8,12 +8,12 @@ use ilmenite_codec::RowDecoder;
 use ilmenite_codec::key::decode_record_handle;
 use ilmenite_expr::{CmpOp, Expr, Op};
 use ilmenite_plan::expr_analysis::{is_fixed, walk};
-use ilmenite_plan::{ColumnBound, Interval, ProbedRange, ResolvedTable, Slot, part_within};
+use ilmenite_plan::{ColumnBound, Interval, ProbedRange, ResolvedTable, Slot, cost, part_within};
 use ilmenite_stats::{ColumnStatistics, RetainedRow, TableStatistics};
 use ilmenite_table::{handle_layout, row_column};
 use ilmenite_types::Datum;
 
-use super::{Planner, cost};
+use super::Planner;
 use crate::condition::is_volatile;
 use crate::condition::range_analysis::match_condition;
 use crate::context::PlanEnv;

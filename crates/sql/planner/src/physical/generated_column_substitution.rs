@@ -84,7 +84,7 @@ impl Planner<'_> {
     /// qualifies only if the predicates imply its own predicate. A multi-valued index qualifies only if a
     /// predicate searches for an array element, because an empty array has no entry.
     pub(crate) fn has_all(&self, source: usize, index: &IndexInfo, conditions: &[Expr]) -> bool {
-        if index.multi_valued && !self.asks_for_elements(source, index, conditions) {
+        if index.is_multi_valued() && !self.asks_for_elements(source, index, conditions) {
             return false;
         }
         if index.condition.is_empty() {

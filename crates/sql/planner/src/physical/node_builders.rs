@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use ilmenite_expr::{Comparer, Expr};
-use ilmenite_plan::{EarlyEnd, JoinMethod, Limit, Node, NodeKind, SortKey, TableScan, Union, expr_text};
+use ilmenite_plan::{
+    EarlyEnd, JoinMethod, Limit, Node, NodeKind, SortKey, TableScan, Union, cost, expr_text,
+};
 use ilmenite_types::{FieldType, TypeCode};
 
-use super::cost;
 use crate::condition::same_expr;
 
 /// Adds a filter that passes only the rows that satisfy all `conditions`.

@@ -1,9 +1,7 @@
 //! Applies the cost model to a finished plan, for EXPLAIN. A plan does not retain the costs that were compared.
 
 use ilmenite_plan::traversal::each_input;
-use ilmenite_plan::{JoinMethod, Node, NodeKind, SubqueryPlan};
-
-use super::cost;
+use ilmenite_plan::{JoinMethod, Node, NodeKind, SubqueryPlan, cost};
 
 /// Returns the cost of one execution of an operator and its inputs, where scanning one row costs 1. It excludes
 /// the subqueries in expressions and the materialization of CTEs.

@@ -16,13 +16,13 @@ use ilmenite_error::Result;
 use ilmenite_expr::{Expr, Op, SubqueryUse};
 use ilmenite_plan::{
     CorrelationKey, DecorrelatedPlan, EvalRequirements, Node, NodeKind, QueryPlan, SubqueryPlan,
-    SubqueryResultMode, work,
+    SubqueryResultMode, cost, work,
 };
 
 use super::node_builders::{keep_digits, prefer_early_rows, project};
 use super::query::{checked_depth, into_nested_plan, plan_query};
 use super::unique_keys::values_of_key;
-use super::{Nesting, Planner, SubqueryForms, cost};
+use super::{Nesting, Planner, SubqueryForms};
 use crate::condition::walk_mut;
 use crate::logical::query::{DecorrelatedQuery, LogicalQuery, Subquery};
 use crate::logical::source::SourceKind;

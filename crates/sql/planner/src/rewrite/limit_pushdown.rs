@@ -7,7 +7,7 @@ use ilmenite_plan::{Limit, Slot};
 use ilmenite_types::{FieldType, TypeCode};
 
 use super::predicate_pushdown::over_result;
-use crate::condition::same_expr;
+use crate::condition::{has_subquery, same_expr};
 use crate::context::PlanEnv;
 use crate::logical::LogicalPlan;
 use crate::logical::join_tree::FromTree;
@@ -30,15 +30,19 @@ fn push_limit(query: &mut LogicalQuery) -> Option<bool> {
                 return None;
             };
             let source = &mut query.block.sources[at];
-            let pushed = &source.query()?.pushed;
-            // A predicate that still discards rows here would leave fewer than the limit.
+            let order = sorted_columns(&select.order, |slot| source.column_at(slot))?;
+            let mut unpushed = Vec::new();
             for condition in &select.conditions {
                 let condition = over_result(source, condition)?;
-                pushed
-                    .iter()
-                    .find(|pushed| pushed.is_enforced && same_expr(&pushed.condition, &condition))?;
+                let mut pushed = source.query()?.pushed.iter();
+                if !pushed.any(|pushed| pushed.is_enforced && same_expr(&pushed.condition, &condition)) {
+                    unpushed.push(condition);
+                }
             }
-            let order = sorted_columns(&select.order, |slot| source.column_at(slot))?;
+            // A predicate that still discards rows here would leave fewer than the limit.
+            if !unpushed.is_empty() {
+                add_to_search(source.query_mut()?, &order, unpushed)?;
+            }
             (
                 source.query_mut()?,
                 order,
@@ -48,6 +52,40 @@ fn push_limit(query: &mut LogicalQuery) -> Option<bool> {
         _ => return None,
     };
     Some(!order.is_empty() && input.is_pure() && add_limit(input, &order, &limit, is_optional))
+}
+
+/// Adds predicates on the result columns to a query that a VECTOR index can serve in `order`. Predicate pushdown
+/// leaves those on computed columns, such as the distance, because it would compute them twice.
+fn add_to_search(query: &mut LogicalQuery, order: &[(usize, bool)], conditions: Vec<Expr>) -> Option<()> {
+    fn over_items(mut expr: Expr, items: &[Expr]) -> Expr {
+        if let Op::Column { slot, .. } = expr.op {
+            return items[slot].clone();
+        }
+        expr.args = std::mem::take(&mut expr.args)
+            .into_iter()
+            .map(|arg| over_items(arg, items))
+            .collect();
+        expr
+    }
+    let (items, (at, descending)) = (&query.plain_select()?.items, *order.first()?);
+    query.block.searched_source(&[(items[at].clone(), descending)])?;
+    let can_move = |condition: &Expr| {
+        !has_subquery(condition)
+            && !condition.has_outer()
+            && !condition.is_volatile()
+            && !condition.has_effect()
+    };
+    let moved = Vec::from_iter(
+        conditions
+            .iter()
+            .map(|condition| over_items(condition.clone(), items)),
+    );
+    let applies = conditions.iter().all(can_move) && query.is_pure();
+    match &mut query.body {
+        LogicalBody::Select(select) if applies => select.conditions.extend(moved),
+        _ => return None,
+    }
+    Some(())
 }
 
 /// Converts sort keys to the positions of result columns, if all keys are columns.

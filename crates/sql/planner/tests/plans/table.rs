@@ -140,11 +140,7 @@ fn index(
         primary,
         invisible: false,
         condition: String::new(),
-        multi_valued: false,
-        fulltext: None,
-        spatial: false,
-        has_cells: false,
-        vector: None,
+        kind: Default::default(),
         using_btree: false,
         value_version: 1,
         readable_since: 0,
@@ -255,7 +251,7 @@ fn field_type(said: &DataType, default: Collation) -> FieldType {
         T::Enum => TypeCode::Enum,
         T::Set => TypeCode::Set,
         T::Json => TypeCode::Json,
-        T::Geometry(_) | T::Vector => panic!("a spatial type"),
+        T::Geometry(_) | T::Vector | T::FixedBinary(_) => panic!("a type that no plan test uses"),
     };
     let mut ty = FieldType::new(tp);
     let bytes = matches!(

@@ -51,9 +51,9 @@ fn check_insert(plan: &InsertPlan, eval: &EvalContext) -> Result<()> {
     if let Some(literals) = literals {
         let number_type = FieldType::new(TypeCode::LongLong);
         for row in literals.values.chunks(plan.columns.len().max(1)) {
-            for (at, value) in plan.columns.iter().zip(row) {
+            for ((at, value), text_type) in plan.columns.iter().zip(row).zip(&literals.text_types) {
                 let from = match value {
-                    Datum::Bytes(_) => &literals.text_type,
+                    Datum::Bytes(_) => text_type,
                     _ => &number_type,
                 };
                 check_value(table, *at, value, from, eval)?;

@@ -152,9 +152,12 @@ pub fn describe<'a>(
         let result = describe_inner(ctx, statement, &[]).await;
         ctx.txn.statement_done();
         let (planned, _) = result?;
-        let columns = match planned.kind {
-            PlannedStatementKind::Query { plan, .. } => plan.columns,
-            _ => Arc::default(),
+        let columns = match &planned.kind {
+            PlannedStatementKind::Query { plan, .. } => plan.columns.clone(),
+            _ => planned
+                .returning()
+                .map(|clause| clause.columns.clone())
+                .unwrap_or_default(),
         };
         Ok((columns, planned.parameter_types))
     })

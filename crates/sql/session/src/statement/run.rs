@@ -256,13 +256,13 @@ pub(super) async fn finish(
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
     let set = apply_side_effects(ctx, eval, variables);
-    ctx.txn.count_modified_rows(match &done {
+    ctx.txn.count_modified_rows(match done.write() {
         // A row that replaces or updates another one counts twice as affected.
         AttemptResult::Insert(inserted) => inserted.affected.min(inserted.records),
         AttemptResult::Update { changed: rows, .. } | AttemptResult::Delete(rows) => *rows,
-        AttemptResult::Locked { .. } => 0,
+        AttemptResult::Locked { .. } | AttemptResult::Returned { .. } => 0,
     });
-    if let AttemptResult::Insert(inserted) = &done
+    if let AttemptResult::Insert(inserted) = done.write()
         && let Some(first) = inserted.first_generated
     {
         ctx.last_insert_id = first;

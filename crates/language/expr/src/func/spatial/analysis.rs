@@ -2,12 +2,12 @@
 
 use ilmenite_error::{Error, Result};
 use ilmenite_kernel::types;
-use ilmenite_spatial::{Geometry, SetOperation};
+use ilmenite_spatial::{Geometry, SetOperation, geohash};
 use ilmenite_types::Datum;
 
-use super::{Eval, Name, geometry, optional, t_geometry, with_reserve};
+use super::{Eval, Name, geometry, optional, srid_at, t_geometry, with_reserve};
 use crate::func::args::{arg, text};
-use crate::func::define::{ResultType, pure, t_bool, t_double};
+use crate::func::define::{ResultType, pure, t_ascii, t_bool, t_double};
 use crate::node::{Args, Coercibility, Expr, FuncDef};
 use crate::options::BuildOptions;
 
@@ -53,6 +53,32 @@ pub(in crate::func) static FUNCTIONS: &[FuncDef] = &[
         result(arg!(geometry(a, 0)).simplify(arg!(a.real(1)), &Name(a))?)
     }),
     pure("ST_BUFFER", 2, 5, t_geometry, buffer),
+    derived("ST_MAKEENVELOPE", 2, |a| {
+        text(
+            arg!(geometry(a, 0))
+                .envelope_with(arg!(geometry(a, 1)), &Name(a))?
+                .encode(),
+        )
+    }),
+    derived("ST_SWAPXY", 1, |a| text(arg!(geometry(a, 0)).swapped().encode())),
+    derived("ST_TRANSFORM", 2, |a| {
+        result(arg!(geometry(a, 0)).transform(arg!(srid_at(a, 1)), &Name(a))?)
+    }),
+    pure("ST_GEOHASH", 2, 3, t_ascii::<100>, geohash_of),
+    pure("ST_LONGFROMGEOHASH", 1, 1, t_double, |a| {
+        Ok(Datum::Double(arg!(geohash_cell(a))[0]))
+    }),
+    pure("ST_LATFROMGEOHASH", 1, 1, t_double, |a| {
+        Ok(Datum::Double(arg!(geohash_cell(a))[1]))
+    }),
+    derived("ST_POINTFROMGEOHASH", 2, |a| {
+        let [x, y] = arg!(geohash_cell(a));
+        text(
+            Geometry::point(x, y)
+                .with_srid(arg!(srid_at(a, 1)), &Name(a))?
+                .encode(),
+        )
+    }),
     derived("ST_UNION", 2, |a| combine(a, SetOperation::Union)),
     derived("ST_INTERSECTION", 2, |a| combine(a, SetOperation::Intersection)),
     derived("ST_DIFFERENCE", 2, |a| combine(a, SetOperation::Difference)),
@@ -115,4 +141,18 @@ fn buffer(a: &Args<'_>) -> Result<Datum> {
 fn combine(a: &Args<'_>, operation: SetOperation) -> Result<Datum> {
     let (first, second) = (arg!(geometry(a, 0)), arg!(geometry(a, 1)));
     text(with_reserve(a, |reserve| operation.apply(first, second, &Name(a), reserve))?.encode())
+}
+
+fn geohash_of(a: &Args<'_>) -> Result<Datum> {
+    let place = match a.len() {
+        2 => geohash::place_of(&arg!(geometry(a, 0)), &Name(a))?,
+        _ => [arg!(a.real(0)), arg!(a.real(1))],
+    };
+    text(geohash::encode(place, arg!(a.int(a.len() - 1)), &Name(a))?)
+}
+
+fn geohash_cell(a: &Args<'_>) -> Result<Option<[f64; 2]>> {
+    let invalid = |hash| Error::wrong_value_for_function("geohash", hash, a.name());
+    let decode = |hash: &str| geohash::decode(hash).ok_or_else(|| invalid(hash.to_owned()));
+    a.string(0)?.as_deref().map(decode).transpose()
 }

@@ -245,7 +245,8 @@ impl Display for Insert {
         if let Some(alias) = &self.row_alias {
             write!(f, " AS {}", with_columns(&alias.name, &alias.columns))?;
         }
-        clause(" ON DUPLICATE KEY UPDATE ", &self.on_duplicate).fmt(f)
+        clause(" ON DUPLICATE KEY UPDATE ", &self.on_duplicate).fmt(f)?;
+        clause(" RETURNING ", &self.returning).fmt(f)
     }
 }
 
@@ -295,7 +296,8 @@ impl Display for Delete {
             clause(" WHERE ", &self.filter),
             clause(" ORDER BY ", &self.order_by)
         )?;
-        clause(" LIMIT ", &self.limit).fmt(f)
+        clause(" LIMIT ", &self.limit).fmt(f)?;
+        clause(" RETURNING ", &self.returning).fmt(f)
     }
 }
 

@@ -433,8 +433,8 @@ pub fn index_spec(table: &TableInfo, index: &IndexInfo) -> Option<IndexSpec> {
         condition: Some(index.condition.clone()).filter(|condition| !condition.is_empty()),
         global: index.global.given,
         implicit: index.implicit,
-        fulltext: index.fulltext.clone(),
-        spatial: index.spatial,
+        fulltext: index.kind.fulltext().cloned().map(Box::new),
+        spatial: index.is_spatial(),
         vector: index.vector_metric(),
         using_btree: index.using_btree,
     })

@@ -164,6 +164,10 @@ impl Replica {
             [
                 (ty.is_vector() && self.lacks((9, 0, 0), NEVER), "a VECTOR column"),
                 (
+                    ty.fixed_binary().is_some() && self.lacks(NEVER, (10, 10, 0)),
+                    "a UUID, INET4 or INET6 column",
+                ),
+                (
                     ty.tp == TypeCode::Json && self.lacks((5, 7, 8), NEVER),
                     "a binary JSON column",
                 ),
@@ -213,8 +217,8 @@ impl Replica {
         let is_functional = columns().any(|column| column.generated.hidden);
         let descends = index.columns.iter().any(|part| part.descending);
         let has_ngrams = index
-            .fulltext
-            .as_ref()
+            .kind
+            .fulltext()
             .is_some_and(|fulltext| matches!(fulltext.parser, FulltextParser::Ngram { .. }));
         let parts = index.columns.iter().filter(|_| index.has_column_keys());
         let mut sizes = parts.map(|part| key_part_bytes(table, part));
@@ -242,7 +246,7 @@ impl Replica {
                     "a functional index",
                 ),
                 (
-                    index.multi_valued && self.lacks((8, 0, 17), NEVER),
+                    index.is_multi_valued() && self.lacks((8, 0, 17), NEVER),
                     "a multi-valued index",
                 ),
                 (

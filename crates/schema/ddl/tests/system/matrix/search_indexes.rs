@@ -28,7 +28,7 @@ pub(super) async fn check(node: &Node, table: &TableInfo) {
         .column("g")
         .is_some_and(|column| column.field_type.is_geometry())
     {
-        assert!(index.spatial && index.has_cells, "{index:?}");
+        assert!(index.is_spatial() && index.has_cells(), "{index:?}");
         // A geometry can have several cells.
         handles.dedup();
     } else {

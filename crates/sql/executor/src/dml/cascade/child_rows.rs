@@ -7,7 +7,7 @@ use ilmenite_catalog::ColumnInfo;
 use ilmenite_codec::Handle;
 use ilmenite_error::Result;
 use ilmenite_store::Transaction;
-use ilmenite_table::{ChildAction, Row as WriteRow, RowChange, is_char, without_padding};
+use ilmenite_table::{ChildAction, Row as WriteRow, RowChange, WritableTable, is_char, without_padding};
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use super::CascadePath;
@@ -16,7 +16,6 @@ use crate::dml::target::StoredRow;
 use crate::dml::write_context::WriteContext;
 use crate::result::Row;
 use crate::runtime::MemoryGuard;
-use crate::table_cache::WritableTable;
 
 /// The factor by which a batch may have more rows than the previous one. The size of rows is known only after
 /// they are locked, so each batch is sized by the largest row so far.

@@ -17,6 +17,9 @@ use crate::scan::TableAccess;
 
 /// The size of the queue from which an exact scan is the better choice.
 const MAX_BYTES: usize = 64 << 20;
+/// The number of entries up to which the rows of a tenant are searched exactly.
+const FEW_ENTRIES: usize = 1024;
+const FIRST_LISTS: usize = 3;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Candidate {
@@ -24,6 +27,8 @@ struct Candidate {
     bound: i64,
     /// The position of the entry's key prefix.
     prefix: u32,
+    /// The rank of the entry's list.
+    list: u32,
     /// The start and end of the encoded handle in `CandidateQueue::handles`.
     handle: [u32; 2],
 }
@@ -42,7 +47,6 @@ pub(super) struct CandidateQueue<'a> {
     /// The only lists that have entries, if those are known.
     occupied: Option<BTreeSet<ListId>>,
     lists_read: usize,
-    entries_read: usize,
     heap: BinaryHeap<Reverse<Candidate>>,
     handles: Vec<u8>,
     batch: KvBatch,
@@ -67,7 +71,6 @@ impl<'a> CandidateQueue<'a> {
             prefixes,
             occupied: None,
             lists_read: 0,
-            entries_read: 0,
             heap: BinaryHeap::new(),
             handles: Vec::new(),
             batch: KvBatch::new(),
@@ -80,17 +83,22 @@ impl<'a> CandidateQueue<'a> {
         if self.index.columns.len() > 1 {
             self.occupied = self.occupied_lists(rt).await?;
         }
+        if self.occupied.is_some() {
+            self.query.make_certain();
+        }
         if with_nulls {
             self.read(NULL_LIST, f64::INFINITY, rt).await?;
         }
-        self.read(UNCODED_LIST, f64::INFINITY, rt).await?;
-        self.entries_read = 0;
-        Ok(())
+        self.read(UNCODED_LIST, f64::INFINITY, rt).await
     }
 
-    /// Lists the lists of a small tenant, which is cheaper than seeking to each of the empty ones.
+    /// Returns the lists of a small tenant, which are all read, or `None` for a larger tenant.
     async fn occupied_lists(&mut self, rt: &Runtime<'_>) -> Result<Option<BTreeSet<ListId>>> {
-        let (mut lists, mut scratch, mut limit) = (BTreeSet::new(), Vec::new(), self.model.lists());
+        let (mut lists, mut scratch, mut limit) = (
+            BTreeSet::new(),
+            Vec::new(),
+            self.model.lists().max(FEW_ENTRIES) + 1,
+        );
         for prefix in &self.prefixes {
             let mut scan = self.access.read_range(
                 KeyRange::prefix(prefix),
@@ -118,26 +126,27 @@ impl<'a> CandidateQueue<'a> {
         self.memory.is_none()
     }
 
-    pub(super) fn is_exhausted(&self) -> bool {
-        self.lists_read == self.model.lists()
-    }
-
-    /// Returns whether the nearest `rank` entries need another list. If the lists are sparser than the model
-    /// expects, as in one tenant or after deletions, those entries are correspondingly further away.
-    pub(super) fn needs_list(&self, target_recall: f64, rank: usize) -> bool {
-        let sparseness = self.lists_read as f64 * self.model.list_rows() / self.entries_read.max(1) as f64;
-        !self.has_overflowed()
-            && self.lists_read
-                < self
-                    .model
-                    .width_for_rank(target_recall, rank as f64 * sparseness.max(1.0))
-    }
-
-    /// Queues the entries of the next list whose bounds do not exceed `limit`.
-    pub(super) async fn read_list(&mut self, limit: f64, rt: &Runtime<'_>) -> Result<()> {
-        let list = self.query.enter_list(self.lists_read);
-        self.lists_read += 1;
-        self.read(list, limit, rt).await
+    /// Reads further lists if the results so far need them (see `Query::needs_list`), and returns whether it has.
+    /// Only the entries whose bounds do not exceed `horizon` are queued.
+    pub(super) async fn read_lists(
+        &mut self,
+        last_hit: usize,
+        limit: f64,
+        horizon: f64,
+        rt: &Runtime<'_>,
+    ) -> Result<bool> {
+        let before = self.lists_read;
+        // Reading several lists first saves fetching rows that the next ones would displace.
+        let end = self.model.lists().min((2 * before).max(FIRST_LISTS));
+        while self.lists_read < end
+            && !self.has_overflowed()
+            && (self.occupied.is_some() || self.query.needs_list(self.lists_read, last_hit, limit))
+        {
+            let list = self.query.enter_list(self.lists_read);
+            self.read(list, horizon, rt).await?;
+            self.lists_read += 1;
+        }
+        Ok(self.lists_read > before)
     }
 
     async fn read(&mut self, list: ListId, limit: f64, rt: &Runtime<'_>) -> Result<()> {
@@ -174,6 +183,7 @@ impl<'a> CandidateQueue<'a> {
                         self.heap.push(Reverse(Candidate {
                             bound: flip(bound.to_bits() as i64),
                             prefix,
+                            list: self.lists_read as u32,
                             handle: [first, self.handles.len() as u32],
                         }));
                     }
@@ -181,7 +191,7 @@ impl<'a> CandidateQueue<'a> {
                 let bytes = self.bytes();
                 self.memory
                     .take_if(|memory| bytes > MAX_BYTES || memory.grow((bytes - before) as u64).is_err());
-                self.entries_read += self.batch.len();
+
                 rt.env.statement.count_rows_read(self.batch.len());
                 rt.env.statement.turn().await?;
             }
@@ -193,9 +203,14 @@ impl<'a> CandidateQueue<'a> {
         self.heap.capacity() * size_of::<Candidate>() + self.handles.capacity()
     }
 
-    /// Removes up to `count` of the first candidates while it `accepts` their bounds, and returns their rows' keys.
-    pub(super) fn take(&mut self, count: usize, accepts: impl Fn(f64) -> bool) -> Result<Vec<Bytes>> {
-        let (table, mut keys) = (&self.access.scan.table, Vec::new());
+    /// Removes up to `count` of the first candidates while it `accepts` their bounds, and returns their rows' keys
+    /// and the ranks of their lists.
+    pub(super) fn take(
+        &mut self,
+        count: usize,
+        accepts: impl Fn(f64) -> bool,
+    ) -> Result<(Vec<Bytes>, Vec<usize>)> {
+        let (table, mut keys, mut lists) = (&self.access.scan.table, Vec::new(), Vec::new());
         let int_handle = !table.is_common_handle && !table.has_common_row_ids();
         while let Some(Reverse(first)) = self.heap.peek()
             && keys.len() < count
@@ -206,8 +221,9 @@ impl<'a> CandidateQueue<'a> {
                 int_handle,
             )?;
             keys.push(record_key_beside(&self.prefixes[first.prefix as usize], handle).into());
+            lists.push(first.list as usize);
             self.heap.pop();
         }
-        Ok(keys)
+        Ok((keys, lists))
     }
 }

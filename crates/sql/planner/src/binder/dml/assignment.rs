@@ -3,9 +3,9 @@
 use ilmenite_catalog::TableInfo;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{ColumnName, Expr};
-use ilmenite_parser::sql::{ColumnRef, Expr as Ast};
+use ilmenite_parser::sql::{ColumnRef, Expr as Ast, Literal};
 use ilmenite_plan::{AssignmentPlan, Privilege, PrivilegeExtent, ResolvedTable, Slot, virtual_schema};
-use ilmenite_types::FieldFlags;
+use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
 
 use crate::binder::defaults::{RowScope, default_expr, now};
 use crate::binder::{Binder, Clause};
@@ -88,13 +88,33 @@ pub(super) fn value(
         return Ok(None);
     }
     refuse_generated(table, column)?;
-    let expr = binder.expr(level, Clause::Fields, ast)?;
+    let mut expr = binder.expr(level, Clause::Fields, ast)?;
     if !binder.blocks[level].aggregates.is_empty() {
         return Err(Error::invalid_group_func());
     }
     let ty = &table.info.columns[column].field_type;
+    if let (true, Ast::Literal(Literal::String(_)), Some(text)) = (ty.is_vector(), ast, expr.const_value()) {
+        expr = Expr::constant(text.clone(), string_type(binder.env.options.collation, ty));
+    }
     binder.env.type_parameters(|types| types.derive(&expr, Some(ty)));
     Ok(Some(expr.into_assignment(ty)))
+}
+
+/// Returns the type of a string literal without an introducer that is assigned to `column`. Dumpling writes the text of
+/// vectors after SET NAMES binary, so such a literal is read like a field of a file, which may be text or bytes.
+pub(super) fn string_type(collation: Collation, column: &FieldType) -> FieldType {
+    let text = FieldType {
+        collation,
+        ..FieldType::new(TypeCode::VarString)
+    };
+    match collation.is_binary() && column.is_vector() {
+        true => FieldType {
+            collation: Collation::UTF8MB4_BIN,
+            subtype: column.subtype,
+            ..text
+        },
+        false => text,
+    }
 }
 
 /// Returns error 3105 if the column is generated, because a generated column cannot be assigned a value.

@@ -12,10 +12,11 @@ use ilmenite_plan::{
     AssignmentPlan, InsertPlan, InsertSource, LiteralRows, OnDuplicatePlan, Privilege, PrivilegeExtent,
     ResolvedTable, RowCheck, ids_of, named_partitions,
 };
-use ilmenite_types::{Collation, Datum, Decimal, FieldType, TypeCode};
+use ilmenite_types::{Collation, Datum, Decimal};
 
 use super::assignment::{
-    add_on_update, own_column, own_source, refuse_generated, row_block, target, value, value_or_default,
+    add_on_update, own_column, own_source, refuse_generated, row_block, string_type, target, value,
+    value_or_default,
 };
 use super::row_order::triggers_may_assign;
 use super::source_columns::SourceColumns;
@@ -86,7 +87,11 @@ pub(in crate::binder) fn bind_insert(mut binder: Binder<'_>, insert: &Insert) ->
             checks.clone(),
         )?),
     };
+    if into.info.view.is_some() && !insert.returning.is_empty() {
+        return Err(Error::not_supported_yet("RETURNING with a view"));
+    }
     let plan = Box::new(InsertPlan {
+        returning: super::returning::bind_returning(&mut binder, table, alias, &insert.returning)?,
         triggers_assign_variables: env.variables.borrow().user
             && triggers_may_assign(env, &destination.table, None),
         partitions: partitions_of(insert, &destination.table)?,
@@ -169,8 +174,14 @@ impl InsertColumns<'_> {
     ) -> Result<InsertSource> {
         let level = row_block(binder, self.table, self.alias)?;
         let mut rows = Vec::with_capacity(values.len());
-        let literals =
-            packed.map(|packed| Box::new(literal_rows(packed.values(), binder.env.options.collation)));
+        let (collation, columns) = (binder.env.options.collation, &self.table.info.columns);
+        let literals = packed.map(|packed| {
+            let text_type = |at: &usize| string_type(collation, &columns[*at].field_type);
+            Box::new(LiteralRows {
+                values: literal_values(packed.values(), collation),
+                text_types: self.columns.iter().map(text_type).collect(),
+            })
+        });
         // `VALUES ()` uses the default for every column. The first row determines how many values each row
         // must have.
         let are_empty = !self.explicit && values.first().is_some_and(|row| row.is_empty());
@@ -196,7 +207,14 @@ impl InsertColumns<'_> {
     ) -> Result<Vec<Option<Expr>>> {
         values
             .zip(self.columns)
-            .map(|(ast, column)| value(binder, level, self.table, *column, ast))
+            .map(|(ast, column)| match refuse_generated(self.table, *column) {
+                // MariaDB's dumps have the values of generated columns.
+                Err(error) if binder.env.options.sql_mode.loads_dump() && !matches!(ast, Ast::Default) => {
+                    binder.env.warn(error);
+                    Ok(None)
+                }
+                _ => value(binder, level, self.table, *column, ast),
+            })
             .collect()
     }
 }
@@ -215,7 +233,7 @@ fn bare_values(query: &Query) -> Option<&[Vec<Ast>]> {
 
 /// Converts rows of literals, which the parser stores in compact form, to the values that they would have if
 /// they were bound as expressions.
-fn literal_rows<'t>(packed: impl Iterator<Item = PackedValue<'t>>, collation: Collation) -> LiteralRows {
+fn literal_values<'t>(packed: impl Iterator<Item = PackedValue<'t>>, collation: Collation) -> Vec<Datum> {
     let charset = collation.charset();
     let value = |literal| match literal {
         PackedValue::Null => Datum::Null,
@@ -227,13 +245,7 @@ fn literal_rows<'t>(packed: impl Iterator<Item = PackedValue<'t>>, collation: Co
         PackedValue::Text(text) if charset.is_kept() => Datum::text(text),
         PackedValue::Text(text) => Datum::Bytes(charset.narrow(text.as_bytes()).into_owned().into()),
     };
-    LiteralRows {
-        values: packed.map(value).collect(),
-        text_type: FieldType {
-            collation,
-            ..FieldType::new(TypeCode::VarString)
-        },
-    }
+    packed.map(value).collect()
 }
 
 /// Returns the row alias of `INSERT … AS alias` and, if column aliases are given, the alias of each table

@@ -317,7 +317,13 @@ pub(in crate::binder) fn bind_delete(mut binder: Binder<'_>, delete: &Delete) ->
         delete.limit.as_ref(),
     )?;
     check_reads(&binder, level, &sources)?;
+    let deleted = &binder.blocks[level].sources[sources[0]];
+    if deleted.read_for.is_some() && !delete.returning.is_empty() {
+        return Err(Error::not_supported_yet("RETURNING with a view"));
+    }
+    let (table, alias) = (targets[0].table.clone(), deleted.alias.clone());
     let plan = Box::new(DeletePlan {
+        returning: super::returning::bind_returning(&mut binder, &table, &alias, &delete.returning)?,
         ignore: delete.ignore,
         leading_target,
         rows: Node::new(0.0, NodeKind::Empty),

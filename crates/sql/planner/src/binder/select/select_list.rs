@@ -54,7 +54,7 @@ impl Binder<'_> {
         Ok(items)
     }
 
-    fn items(
+    pub(in crate::binder) fn items(
         &mut self,
         level: usize,
         projection: &[SelectItem],

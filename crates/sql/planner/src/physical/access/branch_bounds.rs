@@ -22,7 +22,7 @@ impl AccessPathSelector<'_> {
     fn ors(&self, key: &AccessKey<'_>, bounds: &[ColumnBound]) -> Option<(Vec<&Expr>, Vec<&Expr>)> {
         let is_or = |condition: &&Expr| matches!(condition.op, Op::Or);
         let applies = self.request.available == 0
-            && key.index.is_none_or(|index| !index.multi_valued)
+            && key.index.is_none_or(|index| !index.is_multi_valued())
             && !bounds.is_empty()
             && ordered_columns(key) > 1
             && self.request.conditions.iter().any(|condition| is_or(&condition));

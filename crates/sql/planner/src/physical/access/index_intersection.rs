@@ -3,11 +3,10 @@
 //! executor is free to skip the intersection.
 
 use ilmenite_error::Result;
-use ilmenite_plan::{AccessPath, ResolvedTable, ScanDecoders, TableScan};
+use ilmenite_plan::{AccessPath, ResolvedTable, ScanDecoders, TableScan, cost};
 
 use super::key::AccessKey;
 use super::{AccessPathSelector, CostedAccessPath};
-use crate::physical::cost;
 
 /// The maximum number of indexes that are intersected with the driving index.
 const MAX_INDEXES: usize = 3;
@@ -42,7 +41,10 @@ impl AccessPathSelector<'_> {
         let mut others = Vec::new();
         for other in self.keys() {
             let bounds = self.bounded(&other, self.request.conditions, false).bounds;
-            if let Some(index) = other.index.filter(|index| !bounds.is_empty() && !index.spatial) {
+            if let Some(index) = other
+                .index
+                .filter(|index| !bounds.is_empty() && !index.is_spatial())
+            {
                 others.push((self.rows_in(&other, &bounds), index.id, bounds));
             }
         }

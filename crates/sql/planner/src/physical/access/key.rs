@@ -59,7 +59,7 @@ impl<'k> AccessKey<'k> {
     /// (MySQL's index extensions).
     pub(super) fn of_index(info: &TableInfo, index: &'k IndexInfo, extended: bool) -> Self {
         let mut columns = parts(index);
-        if index.spatial {
+        if index.is_spatial() {
             // A cell does not give the column's value.
             columns[0].whole = false;
         }
@@ -158,7 +158,7 @@ impl Planner<'_> {
                 let index = scan
                     .table
                     .index_by_id(index)
-                    .filter(|index| !index.multi_valued && index.has_column_keys());
+                    .filter(|index| !index.is_multi_valued() && index.has_column_keys());
                 index.map(|index| AccessKey::of_index(&scan.table, index, extended))
             }
         };

@@ -34,7 +34,7 @@ impl AccessPathSelector<'_> {
         conditions: &'c [Expr],
         by_subqueries: bool,
     ) -> KeyPredicateMatch<'c> {
-        if let Some(index) = key.index.filter(|index| index.spatial) {
+        if let Some(index) = key.index.filter(|index| index.is_spatial()) {
             return self.cells_bounded(index, conditions, by_subqueries);
         }
         let fixed = |expr: &Expr| self.is_known(expr, by_subqueries);

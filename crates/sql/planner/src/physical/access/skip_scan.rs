@@ -8,15 +8,15 @@ use ilmenite_error::Result;
 use ilmenite_expr::{AggregateKind, Expr, Op};
 use ilmenite_plan::expr_analysis::is_fixed;
 use ilmenite_plan::{
-    AccessPath, ColumnBound, EvalRequirements, Interval, Node, NodeKind, Optimization, SkipScanSpec,
+    AccessPath, ColumnBound, EvalRequirements, Interval, Node, NodeKind, Optimization, SkipScanSpec, cost,
 };
 
 use super::AccessRequest;
 use super::key::AccessKey;
 use crate::condition::keeps_groups;
 use crate::condition::range_analysis::match_condition;
+use crate::physical::Planner;
 use crate::physical::node_builders::one_after_another;
-use crate::physical::{Planner, cost};
 
 /// The grouping of a query that qualifies for a loose index scan. Columns are identified by their positions
 /// in the table.
@@ -63,7 +63,7 @@ impl SkipScanGrouping {
             && self.columns.iter().all(|column| plain[..count].contains(column))
             && self.extreme.is_none_or(|next| plain.get(count) == Some(&next))
             && !index.is_global()
-            && !index.multi_valued
+            && !index.is_multi_valued()
             && index.has_column_keys()
             && !(index.primary && info.pk_is_handle)
     }

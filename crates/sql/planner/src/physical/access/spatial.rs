@@ -12,7 +12,7 @@ impl AccessPathSelector<'_> {
     /// although the predicate rejects them with an error.
     pub(super) fn serves_spatial_search(&self, index: &IndexInfo) -> bool {
         let env = self.planner.env;
-        let is_searched = index.spatial
+        let is_searched = index.is_spatial()
             && self.table.info.columns[index.columns[0].offset]
                 .field_type
                 .srid
@@ -25,12 +25,12 @@ impl AccessPathSelector<'_> {
                 )
                 .bounds
                 .is_empty();
-        if is_searched && !index.has_cells {
+        if is_searched && !index.has_cells() {
             let mut warning = Error::spatial_index_unused("");
             warning.message = format!("The spatial index '{}' is {}", index.name, index.search_status());
             env.warn(warning);
         }
-        is_searched && index.has_cells
+        is_searched && index.has_cells()
     }
 
     /// Uses only one predicate, because a row may satisfy two of them in different cells. It prefers one that

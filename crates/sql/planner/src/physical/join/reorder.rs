@@ -12,18 +12,18 @@ use std::collections::BTreeMap;
 use ahash::AHashMap;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
-use ilmenite_plan::{Candidate, JoinKind, Node};
+use ilmenite_plan::cost::{JOINED_ROW, hashed, kept, looked_up, paired};
+use ilmenite_plan::{Candidate, JoinKind, Node, cost};
 
 use super::graph::{JoinGraph, JoinInputEstimate, classes};
 use super::method::PendingJoin;
 use super::unit::{FromPlan, JoinUnit};
 use crate::logical::join_tree::FromTree;
+use crate::physical::Planner;
 use crate::physical::access::WantedOrder;
 use crate::physical::candidates::best_of;
-use crate::physical::cost::{JOINED_ROW, hashed, kept, looked_up, paired};
 use crate::physical::node_builders::prefer_early_rows;
 use crate::physical::subquery::per_row::PerRowSubplan;
-use crate::physical::{Planner, cost};
 use limit_aware::DrivingTable;
 
 /// The maximum number of inputs for exhaustive join enumeration. Each additional input triples the work.

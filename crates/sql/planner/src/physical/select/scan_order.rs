@@ -3,15 +3,15 @@
 
 use ilmenite_error::Result;
 use ilmenite_expr::{AggregateCall, AggregateKind, Expr, Op, WindowCall};
-use ilmenite_plan::{EvalRequirements, Limit, Node, NodeKind, Optimization, SortKey};
+use ilmenite_plan::{EvalRequirements, Limit, Node, NodeKind, Optimization, SortKey, cost};
 use ilmenite_types::{FieldType, TypeCode};
 
 use crate::logical::join_tree::FromTree;
 use crate::logical::query::BoundSelect;
+use crate::physical::Planner;
 use crate::physical::access::{AccessRequest, relevance_position};
 use crate::physical::join::unit::FromPlan;
 use crate::physical::node_builders::{filter, limited, one_after_another, prefer_early_rows, sort_key};
-use crate::physical::{Planner, cost};
 
 /// The maximum number of columns in a key. No longer ORDER BY prefix needs to be tried.
 const MAX_COLUMNS: usize = 17;
@@ -36,6 +36,20 @@ impl Planner<'_> {
             let dual = Node::new(1.0, NodeKind::Dual { width: 0 });
             return Ok((filter(dual, conditions), false));
         };
+        if let Some(limit) = limit.filter(|_| {
+            clauses.one_by_one()
+                && clauses
+                    .having
+                    .iter()
+                    .all(|condition| condition.distance_threshold().is_some())
+        }) && let Some(source) = self.block.searched_source(&clauses.order)
+        {
+            let conditions = [conditions, std::mem::take(&mut clauses.having)].concat();
+            return Ok((
+                self.plan_nearest(tree, conditions, source, clauses, limit)?,
+                false,
+            ));
+        }
         let may_stop = clauses.having.is_empty();
         let limit = limit.filter(|_| may_stop || (clauses.grouped && !clauses.distinct));
         let beginning = match limit {
@@ -69,20 +83,6 @@ impl Planner<'_> {
             return Ok((node, false));
         }
         let single = clauses.one_by_one();
-        if let (&FromTree::Source(source), Some(limit), [(key, descending), ..]) =
-            (&tree, limit, &clauses.order[..])
-            && single
-            && key.vector_order(*descending).is_some()
-        {
-            let mut node = self.plan_from(tree, conditions.clone(), &[], None)?.node;
-            self.attach_nearest(
-                &mut node,
-                &AccessRequest::alone(source, &conditions),
-                &clauses.order,
-                limit,
-            )?;
-            return Ok((node, false));
-        }
         // `ROW_NUMBER() OVER ()` numbers rows in scan order. Pagination queries rely on this, so use a key
         // that provides the ORDER BY order if there is one.
         let is_bare = |call: &WindowCall| call.partition.is_empty() && call.order.is_empty();

@@ -5,13 +5,13 @@
 use ilmenite_error::Result;
 use ilmenite_expr::{Expr, Op, SubqueryId, SubqueryUse};
 use ilmenite_plan::{
-    CorrelationKey, Node, NodeKind, Optimization, QueryPlan, SubqueryPlan, SubqueryResultMode,
+    CorrelationKey, Node, NodeKind, Optimization, QueryPlan, SubqueryPlan, SubqueryResultMode, cost,
 };
 
 use crate::condition::has_subquery;
 use crate::logical::source::SourceKind;
+use crate::physical::Planner;
 use crate::physical::access::AccessRequest;
-use crate::physical::{Planner, cost};
 
 impl Planner<'_> {
     /// Switches IN subqueries to lazy evaluation where that is cheaper. `conditions` must be WHERE conjuncts,

@@ -3,11 +3,11 @@
 
 use ilmenite_error::Result;
 use ilmenite_expr::{Expr, Op};
-use ilmenite_plan::work;
+use ilmenite_plan::{cost, work};
 
 use crate::logical::join_tree::FromTree;
+use crate::physical::Planner;
 use crate::physical::access::AccessRequest;
-use crate::physical::{Planner, cost};
 use crate::rewrite::subquery_unnesting::{equivalent_join, join_subquery};
 
 impl Planner<'_> {

@@ -3,7 +3,7 @@
 
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Expr, Op, SubqueryId, SubqueryUse};
-use ilmenite_plan::{Optimization, SubqueryPlan, SubqueryResultMode, work};
+use ilmenite_plan::{Optimization, SubqueryPlan, SubqueryResultMode, cost, work};
 use ilmenite_types::{FieldType, TypeCode};
 
 use crate::condition::{equality, has_subquery, is_compared_as_itself, is_volatile};
@@ -14,7 +14,7 @@ use crate::physical::join::method::PendingJoin;
 use crate::physical::join::source::forget_others;
 use crate::physical::join::unit::JoinUnit;
 use crate::physical::query::{into_nested_plan, plan_query};
-use crate::physical::{Nesting, Planner, cost};
+use crate::physical::{Nesting, Planner};
 use crate::rewrite::specialize;
 
 /// The factor by which per-row execution must be estimated to be cheaper than running the whole query. The

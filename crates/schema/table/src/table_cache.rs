@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ahash::AHashMap;
 use ilmenite_catalog::{ColumnInfo, TableId, TableInfo, TableRef};
 use ilmenite_codec::{Handle, HandleRef, RowColumn, RowDecoder};
-use ilmenite_table::{HandleMaker, RowExtender, TableWriter};
+use ilmenite_error::Result;
 use ilmenite_types::Datum;
 use jiff::tz::TimeZone;
 use parking_lot::Mutex;
 
-use ilmenite_error::Result;
+use crate::{HandleMaker, RowExtender, TableWriter};
 
 /// The maximum number of cached tables. When it is reached, the whole cache is cleared.
 const KEPT_TABLES: usize = 4096;
@@ -34,7 +34,7 @@ impl TableCache {
         self.opened.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn writable(&self, table: &TableRef) -> Result<Arc<WritableTable>> {
+    pub fn writable(&self, table: &TableRef) -> Result<Arc<WritableTable>> {
         if let Some(found) = self.writable.lock().get(&table.id)
             && Arc::ptr_eq(found.writer.table(), table)
         {
@@ -52,7 +52,7 @@ impl TableCache {
 }
 
 /// One version of a table's definition, with the encoders and decoders that DML needs.
-pub(crate) struct WritableTable {
+pub struct WritableTable {
     pub writer: TableWriter,
     /// Decodes all columns, including the non-public columns of a running schema change.
     decoder: RowDecoder,
@@ -66,12 +66,12 @@ pub(crate) struct WritableTable {
 }
 
 impl WritableTable {
-    pub(crate) fn new(table: &TableRef) -> Result<Self> {
-        let layout = ilmenite_table::handle_layout(table)?;
+    pub fn new(table: &TableRef) -> Result<Self> {
+        let layout = crate::handle_layout(table)?;
         let columns: Vec<RowColumn> = table
             .columns
             .iter()
-            .map(ilmenite_table::row_column)
+            .map(crate::row_column)
             .collect::<Result<_, _>>()?;
         let auto_increment = table
             .public_columns()
@@ -90,18 +90,18 @@ impl WritableTable {
         })
     }
 
-    pub(crate) fn info(&self) -> &TableInfo {
+    pub fn info(&self) -> &TableInfo {
         self.writer.table()
     }
 
     /// Returns whether rows are keyed by a generated hidden row ID instead of a clustered primary key.
-    pub(crate) fn generates_handles(&self) -> bool {
+    pub fn generates_handles(&self) -> bool {
         matches!(self.handles, HandleMaker::Generated(_))
     }
 
     /// Returns the handle of a row with these values. `generated` is the row ID for a table without a
     /// clustered primary key.
-    pub(crate) fn handle(
+    pub fn handle(
         &self,
         datums: &[Datum],
         generated: Option<i64>,
@@ -112,7 +112,7 @@ impl WritableTable {
 
     /// Decodes all columns of a stored row. TIMESTAMP values are converted to `zone`, or stay in UTC if it is
     /// `None`.
-    pub(crate) fn decode(
+    pub fn decode(
         &self,
         handle: HandleRef<'_>,
         stored: &bytes::Bytes,

@@ -1,7 +1,8 @@
 //! Decides which plan fragments are eligible for vectorized execution.
 
 use ilmenite_expr::Expr;
-use ilmenite_plan::{AccessPath, JoinMethod, Node, NodeKind, TableScan};
+
+use crate::{AccessPath, JoinMethod, Node, NodeKind, TableScan};
 
 /// The approximate cost of one key lookup, expressed as the number of rows that a sequential scan reads in
 /// the same time.
@@ -12,7 +13,7 @@ const FEW_ROWS: f64 = 50_000.0;
 
 /// Returns the largest estimated number of rows that the fragment reads from any one table. Returns `None` if
 /// the fragment cannot be vectorized or its root operator would not benefit.
-pub(super) fn rows_read(node: &Node) -> Option<f64> {
+pub fn rows_read(node: &Node) -> Option<f64> {
     // A scan without a filter gains nothing from vectorization when it is the whole fragment.
     let worth_it = match &node.kind {
         NodeKind::Table(scan) => !scan.filter.is_empty(),
@@ -23,7 +24,7 @@ pub(super) fn rows_read(node: &Node) -> Option<f64> {
 }
 
 /// Returns the fragment's table scan, if that scan is its only input.
-pub(super) fn only_scan(node: &Node) -> Option<&TableScan> {
+pub fn only_scan(node: &Node) -> Option<&TableScan> {
     match &node.kind {
         NodeKind::Table(scan) => Some(scan),
         NodeKind::Filter { input, .. } | NodeKind::Project { input, .. } | NodeKind::Cut { input, .. } => {
@@ -34,7 +35,7 @@ pub(super) fn only_scan(node: &Node) -> Option<&TableScan> {
     }
 }
 
-pub(super) fn runs_in_columns(node: &Node) -> bool {
+pub fn runs_in_columns(node: &Node) -> bool {
     rows_of(node).is_some()
 }
 
@@ -78,7 +79,7 @@ fn rows_of(node: &Node) -> Option<f64> {
 
 /// Returns the cost of reading `rows` rows through the scan's access path, in units of one sequentially
 /// scanned row.
-pub(super) fn cost_rows(scan: &TableScan, rows: f64) -> f64 {
+pub fn cost_rows(scan: &TableScan, rows: f64) -> f64 {
     match scan.path {
         AccessPath::Index { covering: false, .. } => LOOKUP_ROWS * rows,
         _ => rows,
@@ -96,7 +97,7 @@ fn is_plain(scan: &TableScan) -> bool {
 /// loose index scan or a limit.
 fn is_read_plainly(scan: &TableScan) -> bool {
     scan.index()
-        .is_none_or(|index| !index.multi_valued && index.has_column_keys())
+        .is_none_or(|index| !index.is_multi_valued() && index.has_column_keys())
         && scan.key_slot.is_none()
         && scan.raw_slot.is_none()
         && scan.fulltext.is_none()
