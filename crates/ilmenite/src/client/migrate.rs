@@ -8,11 +8,12 @@ mod relay;
 mod status;
 mod watch;
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
+use ilmenite_base::counted;
 use mysql_async::Row;
 
 use super::ClientArgs;
@@ -140,6 +141,9 @@ enum Action {
         /// Do not make the source a replica. A fall-back is then impossible
         #[arg(long)]
         no_reverse: bool,
+        /// Cut over although some columns of a MariaDB source give other results here
+        #[arg(long)]
+        accept_differences: bool,
 
         /// Accounts that could write to the read-only source, but that you trust not to
         #[arg(long, value_name = "USER@HOST,...", value_delimiter = ',')]
@@ -191,11 +195,15 @@ pub(crate) async fn run(args: MigrateArgs) -> Result<(), String> {
         Some(Action::CutOver {
             advertise,
             no_reverse,
+            accept_differences,
             trust_accounts,
             switch: args,
         }) => {
             let advertise = advertise.map(|address| format!(", advertise = {}", quoted(&address)));
             let mut options = advertise.unwrap_or_default() + if no_reverse { ", no_reverse" } else { "" };
+            if accept_differences {
+                options += ", accept_differences";
+            }
             if !trust_accounts.is_empty() {
                 options += &format!(", trusted_accounts = {}", quoted(&trust_accounts.join(",")));
             }
@@ -257,9 +265,9 @@ async fn create(args: StartArgs, options: &str) -> Result<(), String> {
             // The errors are in the job's error message.
             findings.retain(|finding| cell(finding, "KIND") != "error");
             obstacles = findings.iter().filter(is_obstacle).count();
-            findings
+            finding_lines(&findings)
                 .iter()
-                .for_each(|finding| watcher.print(&finding_line(finding)));
+                .for_each(|line| watcher.print(line));
         }
         for object in watcher.objects(id).await? {
             let line = result_line(&object);
@@ -279,7 +287,10 @@ async fn create(args: StartArgs, options: &str) -> Result<(), String> {
         "cancelled" => return Err(format!("migration {id} was cancelled")),
         "stopped" => return Err(stopped(&job)),
         "finished" if args.check && obstacles > 0 => {
-            let verdict = format!("the copy is possible, but {obstacles} obstacles would prevent a cut-over");
+            let verdict = format!(
+                "the copy is possible, but {} would prevent a cut-over",
+                counted(obstacles, "obstacle")
+            );
             if args.follow {
                 return Err(verdict);
             }
@@ -297,7 +308,8 @@ fn check_problems(count: usize) -> Result<(), String> {
     match count {
         0 => Ok(()),
         _ => Err(format!(
-            "{count} objects were not migrated or differ from the source"
+            "not migrated, or different from the source: {}",
+            counted(count, "object")
         )),
     }
 }
@@ -330,9 +342,37 @@ fn result_line(object: &Row) -> String {
     format!("{}: {}", cell(object, "OBJECT"), cell(object, "RESULT"))
 }
 
-fn finding_line(finding: &Row) -> String {
-    let parts = ["KIND", "OBJECT", "MESSAGE"].map(|column| cell(finding, column));
-    Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join(": ")
+/// Returns a line for each kind and message, with the obstacles last so that they stay on the screen. The line of a
+/// warning names only its first objects.
+fn finding_lines(findings: &[Row]) -> Vec<String> {
+    const NAMED_OBJECTS: usize = 5;
+    let (mut groups, mut positions) = (Vec::<(&Row, Vec<String>)>::new(), HashMap::new());
+    for finding in findings {
+        let key = ["KIND", "MESSAGE"].map(|column| cell(finding, column));
+        let at = if cell(finding, "OBJECT").is_empty() {
+            groups.len()
+        } else {
+            *positions.entry(key).or_insert(groups.len())
+        };
+        if at == groups.len() {
+            groups.push((finding, Vec::new()));
+        }
+        groups[at].1.push(cell(finding, "OBJECT"));
+    }
+    groups.sort_by_key(|(finding, _)| is_obstacle(finding));
+    let line = |(finding, mut objects): (&Row, Vec<String>)| {
+        if objects.len() > NAMED_OBJECTS + 1 && !is_obstacle(&finding) {
+            let others = objects.split_off(NAMED_OBJECTS).len();
+            objects.push(format!("and {others} more"));
+        }
+        let parts = [
+            cell(finding, "KIND"),
+            objects.join(", "),
+            cell(finding, "MESSAGE"),
+        ];
+        Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join(": ")
+    };
+    groups.into_iter().map(line).collect()
 }
 
 fn stopped(job: &Row) -> String {
@@ -444,16 +484,15 @@ async fn switch(args: SwitchArgs, direction: Direction, options: &str) -> Result
         "ADMIN {verb} MIGRATION {id} WITH timeout = {}{options}",
         args.timeout
     );
-    let plan = watcher.query(&format!("{sql}, dry_run")).await?;
+    let mut plan = watcher.query(&format!("{sql}, dry_run")).await?;
     let obstacles = plan.iter().filter(is_obstacle).count();
-    for row in plan
-        .iter()
-        .filter(|row| obstacles == 0 || !["action", "recovery"].contains(&cell(row, "KIND").as_str()))
-    {
-        watcher.print(&finding_line(row));
-    }
+    plan.retain(|row| obstacles == 0 || !["action", "recovery"].contains(&cell(row, "KIND").as_str()));
+    finding_lines(&plan).iter().for_each(|line| watcher.print(line));
     if obstacles > 0 {
-        return Err(format!("nothing was changed, because of {obstacles} obstacles"));
+        return Err(format!(
+            "nothing was changed, because of {}",
+            counted(obstacles, "obstacle")
+        ));
     }
     if !args.yes {
         confirm()?;

@@ -253,7 +253,7 @@ async fn migration_from_mariadb_waits_for_writers_and_can_fall_back() {
         run(old, "COMMIT").await;
     };
     let (said, ()) = tokio::join!(migrate(&["--follow", "shop", "--from", &from]), commit);
-    assert!(said.contains("shop.t: 1 rows copied"), "{said}");
+    assert!(said.contains("shop.t: 1 row copied"), "{said}");
 
     // These accounts could write to a read-only MariaDB.
     let roots = rows(

@@ -1,4 +1,4 @@
-//! Tests `ilmenite migrate` with MySQL as the source.
+//! Tests `ilmenite migrate` with MySQL or MariaDB as the source.
 
 mod accounts;
 mod check;
@@ -7,6 +7,7 @@ mod credentials;
 mod exact_copy;
 mod fixture;
 mod generated;
+mod mariadb;
 mod repair;
 mod status;
 mod switches;

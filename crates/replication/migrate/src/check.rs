@@ -3,8 +3,10 @@
 //! - `privileges`: whether the source account sees every object
 //! - `log_settings`: whether the source's binary log can be followed
 //! - `engines`: the tables that are hard to follow because they do not use InnoDB
+//! - `dialect`: the columns of MariaDB that mean something else here
 //! - `objects`: the tables and other objects that would not carry over
 
+pub(crate) mod dialect;
 mod engines;
 mod log_settings;
 mod objects;
@@ -17,6 +19,7 @@ use crate::findings::Findings;
 use crate::job::Severity;
 use crate::source_server::execute;
 use crate::sql_text::name;
+pub(crate) use objects::check_replaceable;
 pub(crate) use privileges::{has_global_privilege, own_grants};
 
 /// Returns the problems of copying and following the databases.

@@ -7,7 +7,7 @@ use mysql_async::{Conn, Row};
 use crate::collations::{self, DefaultCollations};
 use crate::context::LocalSession;
 use crate::job::{ObjectName, is_about_object, refused};
-use crate::object::{MigrationObject, ObjectState, TABLE, VIEW};
+use crate::object::{MigrationObject, ObjectState, SEQUENCE, TABLE, VIEW};
 use crate::run::Run;
 use crate::source_server::{Flavor, cell, execute, query};
 use crate::sql_text::{hash, literal, name, split_unquoted};
@@ -36,7 +36,7 @@ pub(crate) async fn list(source: &mut Conn, databases: &[String]) -> Result<Vec<
             let mut object = MigrationObject::new(ObjectName::new(database, cell(&row, 0)), &kind);
             object.estimated_rows = cell(&row, 2).parse().unwrap_or(0);
             object.estimated_bytes = cell(&row, 3).parse().unwrap_or(0);
-            if kind != TABLE && kind != VIEW && !object.is_program() {
+            if ![TABLE, VIEW, SEQUENCE].contains(&kind.as_str()) && !object.is_program() {
                 object.fail(&format!("objects of type {kind} are not supported"));
             }
             objects.push(object);
@@ -46,7 +46,7 @@ pub(crate) async fn list(source: &mut Conn, databases: &[String]) -> Result<Vec<
 }
 
 /// Returns the row of a SHOW CREATE statement, whose second column is the definition.
-async fn show_create(source: &mut Conn, what: &str) -> Result<Row> {
+pub(crate) async fn show_create(source: &mut Conn, what: &str) -> Result<Row> {
     let row = query(source, &format!("SHOW CREATE {what}")).await?.pop();
     row.filter(|row| !cell(row, 1).is_empty())
         .ok_or_else(|| refused("SHOW CREATE on the source returned no definition"))
@@ -222,7 +222,7 @@ impl<'a> ObjectCreator<'a> {
 
 /// Drops a table, view or program if the job created it.
 pub(crate) async fn drop_object(session: &mut dyn LocalSession, object: &MigrationObject) -> Result<()> {
-    if object.is_owned && ([TABLE, VIEW].contains(&object.kind.as_str()) || object.is_program()) {
+    if object.is_owned && ([TABLE, VIEW, SEQUENCE].contains(&object.kind.as_str()) || object.is_program()) {
         let sql = format!("DROP {} IF EXISTS {}", object.kind, object.name.quoted());
         session.query(&sql).await?;
     }

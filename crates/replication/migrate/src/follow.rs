@@ -16,6 +16,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ilmenite_base::counted;
 use ilmenite_catalog::TableId;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_replica::{CatchUp, Filter, Position, SourceInfo, TableKey, TableStart, Threads, source_info};
@@ -98,6 +99,7 @@ pub(crate) async fn prepare(run: &Run) -> Result<()> {
         Flavor::MySql => info.gtid_mode,
         flavor => flavor == Flavor::Ilmenite,
     };
+    crate::sequences::create(run, &mut creator, &mut objects).await?;
     create_tables(run, &mut creator, &mut objects, is_visible).await?;
     // A view may call a function.
     programs::copy(run, MigrationObject::is_routine).await?;
@@ -277,7 +279,10 @@ async fn copy_unit(run: &Run, tables: &mut [MigrationObject]) -> Result<()> {
     }
     for table in &mut *tables {
         table.snapshot_position = position.clone();
-        table.set(ObjectState::Copied, format!("{} rows copied", table.rows));
+        table.set(
+            ObjectState::Copied,
+            format!("{} copied", counted(table.rows, "row")),
+        );
     }
     fail::fail_point!("migrate::table_imported");
     run.write(|job| job.error = None, tables, &[]).await

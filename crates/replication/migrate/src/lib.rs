@@ -43,6 +43,7 @@ mod relay;
 mod replica_status;
 mod run;
 mod runner;
+mod sequences;
 mod service;
 mod settings;
 mod source_server;

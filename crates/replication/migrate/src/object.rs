@@ -1,7 +1,7 @@
 //! The stored state of one table, view, account or other object of a migration job.
 
 use ilmenite_alter::JobId;
-use ilmenite_base::json_codec;
+use ilmenite_base::{counted, json_codec};
 use ilmenite_catalog::TableId;
 use ilmenite_replica::Position;
 use serde::{Deserialize, Serialize};
@@ -11,6 +11,7 @@ use crate::verify_cursor::VerifyCursor;
 
 pub(crate) const TABLE: &str = "table";
 pub(crate) const VIEW: &str = "view";
+pub(crate) const SEQUENCE: &str = "sequence";
 pub(crate) const INDEX: &str = "index";
 pub(crate) const TRIGGER: &str = "trigger";
 pub(crate) const EVENT: &str = "event";
@@ -156,7 +157,7 @@ impl MigrationObject {
         self.rows = rows;
         self.set(
             ObjectState::Equal,
-            format!("{rows} rows, hash {hash:032x}: equal"),
+            format!("{}, hash {hash:032x}: equal", counted(rows, "row")),
         );
     }
 }

@@ -36,6 +36,7 @@ pub(crate) async fn copy(run: &Run) -> Result<()> {
             object.set(ObjectState::Pending, "");
         }
     }
+    crate::sequences::create(run, &mut creator, &mut objects).await?;
     let (mut unversioned, mut versioned) = (Vec::new(), Vec::new());
     for table in &mut objects {
         if table.is_migrated_table() {

@@ -26,6 +26,7 @@ pub(crate) async fn run(job: &JobContext) -> Result<Vec<Finding>> {
         });
     }
     prepared_xa::check(job, &mut source, &mut findings).await?;
+    check::dialect::check(job, &mut source, false, &mut findings).await?;
     drop(source);
     if matches!(job.source.flavor, Flavor::MySql | Flavor::MariaDb)
         && &*job.services.globals.get("ilmenite_explain_style") != "mysql"

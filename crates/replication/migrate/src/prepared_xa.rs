@@ -7,16 +7,12 @@ use std::time::Duration;
 
 use ilmenite_error::Result;
 use mysql_async::Conn;
-use tokio::time::Instant;
 
 use crate::context::JobContext;
 use crate::findings::{Findings, unless_refused};
 use crate::run::Run;
 use crate::source_server::{Flavor, cell, query};
 
-/// A transaction that stays prepared for longer has probably been abandoned, and must not prevent the migration.
-/// If it does commit later, the applier stops with an error.
-const MAX_WAIT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The format, the length of the global part, and the bytes of an XID.
@@ -41,11 +37,9 @@ pub(crate) async fn check(job: &JobContext, source: &mut Conn, findings: &mut Fi
              XA_RECOVER_ADMIN to the source account, so that the copy can wait for such transactions",
         ),
         Some(prepared) if prepared.is_empty() => {}
-        Some(_) => findings.warning(format!(
-            "XA RECOVER lists prepared transactions on the source; end them within {} seconds of the start, \
-             because a later commit stops the migration",
-            MAX_WAIT.as_secs()
-        )),
+        Some(_) => findings.warning(
+            "XA RECOVER lists prepared transactions on the source; the copy starts when they have ended",
+        ),
     }
     Ok(())
 }
@@ -63,19 +57,11 @@ pub(crate) async fn wait(run: &Run) -> Result<()> {
     // `check` has warned if the account may not list them.
     let mut pending = unless_refused(list(&mut conn).await)?.unwrap_or_default();
     if !pending.is_empty() {
-        run.report("waiting for the XA transactions that are prepared on the source")
+        run.report("waiting for the XA transactions that are prepared on the source; XA RECOVER lists them")
             .await?;
     }
-    let deadline = Instant::now() + MAX_WAIT;
+    // Only the user can decide that a transaction is abandoned, so the wait ends with it or with the job.
     while !pending.is_empty() {
-        if Instant::now() > deadline {
-            let mut findings = Findings::default();
-            findings.warning(
-                "the copy began while XA RECOVER still listed older transactions on the source; the migration \
-                 stops if one of them commits",
-            );
-            return run.update(|job| job.findings.extend(findings.0)).await;
-        }
         tokio::time::sleep(POLL_INTERVAL).await;
         let prepared = list(&mut conn).await?;
         pending.retain(|xid| prepared.contains(xid));

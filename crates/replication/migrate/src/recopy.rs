@@ -17,7 +17,7 @@ use mysql_async::Conn;
 use crate::context::JobContext;
 use crate::definitions::{self, ObjectCreator};
 use crate::job::{MigrationJob, ObjectName, Phase, RecopyStep, interrupted, refused};
-use crate::object::{INDEX, MigrationObject, ObjectState, VIEW};
+use crate::object::{INDEX, MigrationObject, ObjectState, SEQUENCE, VIEW};
 use crate::run::Run;
 use crate::source_server::{cell, query};
 use crate::sql_text::literal;
@@ -107,7 +107,7 @@ pub(crate) async fn advance(run: &Run, job: &MigrationJob) -> Result<()> {
 }
 
 fn is_table_or_view(object: &MigrationObject) -> bool {
-    object.has_rows() || object.kind == VIEW
+    object.has_rows() || object.kind == VIEW || object.kind == SEQUENCE
 }
 
 /// Returns whether the record describes one of the tables, or an index of one.
@@ -176,6 +176,7 @@ async fn prepare(run: &Run, job: &MigrationJob) -> Result<()> {
     drop_tables(run, &tables).await?;
     let mut objects = definitions::list(&mut creator.source, &context.request.databases).await?;
     objects.retain(|object| is_record_of(object, &tables));
+    crate::sequences::create(run, &mut creator, &mut objects).await?;
     follow::create_tables(run, &mut creator, &mut objects, false).await?;
     follow::create_views(context, &mut creator, &mut objects).await?;
     indexes::defer(run, objects).await

@@ -23,7 +23,7 @@ use mysql_async::Conn;
 use crate::context::JobContext;
 use crate::job::{Finding, Severity, interrupted, refused};
 use crate::run::Run;
-use crate::source_server::{Flavor, execute, value};
+use crate::source_server::{Flavor, cell, execute, query, value};
 pub use syntax::check_on_old_server;
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
@@ -46,6 +46,7 @@ pub(crate) async fn findings(context: &JobContext, old: &mut Conn) -> Result<Vec
             message: "a FLOAT or DOUBLE that is written here as -0 reads as 0 on MariaDB after a fall-back"
                 .to_owned(),
         });
+        findings.extend(unreadable_columns(context, old).await?);
     }
     let (storage, view) = (
         description::storage(context, old).await?,
@@ -53,16 +54,6 @@ pub(crate) async fn findings(context: &JobContext, old: &mut Conn) -> Result<Vec
     );
     for database in &context.request.databases {
         for table in view.tables(database).filter(|table| table.has_rows()) {
-            let has_vectors = table.columns.iter().any(|column| column.field_type.is_vector());
-            if has_vectors && context.source.flavor == Flavor::MariaDb {
-                findings.push(Finding {
-                    severity: Severity::Obstacle,
-                    object: format!("{database}.{}", table.name),
-                    message:
-                        "MariaDB cannot read VECTOR columns in the reverse stream; cut over with --no-reverse"
-                            .to_owned(),
-                });
-            }
             let mut warn = |message: &str| {
                 findings.push(Finding {
                     severity: Severity::Warning,
@@ -90,6 +81,30 @@ pub(crate) async fn findings(context: &JobContext, old: &mut Conn) -> Result<Vec
         }
     }
     Ok(findings)
+}
+
+/// Returns the columns whose rows MariaDB cannot read from the reverse stream. It asks the source, because the tables
+/// need not have been copied yet.
+async fn unreadable_columns(context: &JobContext, old: &mut Conn) -> Result<Vec<Finding>> {
+    let sql = format!(
+        "SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME, DATA_TYPE FROM information_schema.COLUMNS \
+         JOIN information_schema.TABLES USING (TABLE_SCHEMA, TABLE_NAME) \
+         WHERE TABLE_SCHEMA IN ({}) AND TABLE_TYPE = 'BASE TABLE' \
+         AND (DATA_TYPE = 'vector' OR DATA_TYPE NOT IN ('enum', 'set') AND COLUMN_TYPE LIKE '%COMPRESSED%') ORDER BY 1, 2, 3",
+        crate::settings::database_list(context)
+    );
+    let finding = |row: &mysql_async::Row| {
+        Finding {
+        severity: Severity::Obstacle,
+        object: [0, 1, 2].map(|at| cell(row, at)).join("."),
+        message: match cell(row, 3).as_str() {
+            "vector" => "MariaDB cannot read VECTOR columns in the reverse stream; cut over with --no-reverse",
+            _ => "MariaDB cannot read COMPRESSED columns in the reverse stream; remove the attribute on the source, or \
+                  cut over with --no-reverse",
+        }.to_owned(),
+    }
+    };
+    Ok(query(old, &sql).await?.iter().map(finding).collect())
 }
 
 /// Starts to protect the reverse stream, and prepares the old server to acknowledge commits if they wait for it.

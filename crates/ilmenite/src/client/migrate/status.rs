@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::time::Duration;
 
+use ilmenite_base::counted;
 use mysql_async::Row;
 
 use super::watch::{JobWatcher, progress};
@@ -51,7 +52,7 @@ fn status_line(job: &Row) -> Vec<String> {
     let of = |column| cell(job, column);
     let lag = Some(of("LAG_SECONDS")).filter(|lag| !lag.is_empty());
     let problems = Some(of("PROBLEMS")).filter(|count| count != "0");
-    let problems = problems.map(|count| format!("{count} objects were not migrated or differ"));
+    let problems = problems.map(|count| format!("{} not migrated or different", counted(count, "object")));
     let mut notes = vec![of("ACTIVITY"), of("ERROR"), problems.unwrap_or_default()];
     notes.retain(|note| !note.is_empty());
     notes.dedup();

@@ -4,7 +4,7 @@
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
-use ilmenite_base::RetryPolicy;
+use ilmenite_base::{RetryPolicy, counted};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Row};
 
@@ -44,7 +44,7 @@ pub(super) fn progress(job: &Row) -> String {
     );
     match of("ROWS_ESTIMATED") {
         _ if of("TABLES") == "0" => String::new(),
-        all if all == rows => format!("{tables}, {rows} rows"),
+        all if all == rows => format!("{tables}, {}", counted(&rows, "row")),
         all => format!("{tables}, {rows} of about {all} rows"),
     }
 }

@@ -31,9 +31,15 @@ impl ServerPair {
     /// Starts both servers. `mysql_options` override the defaults, which include GTIDs.
     pub(super) async fn start(mysql_options: &[&str]) -> ServerPair {
         let options = [&MYSQL_OPTIONS, mysql_options].concat();
-        let mysql = Mysqld::start(&mysqld_program(), &data_root(), &options)
-            .await
-            .unwrap();
+        ServerPair::with_source(
+            Mysqld::start(&mysqld_program(), &data_root(), &options)
+                .await
+                .unwrap(),
+        )
+        .await
+    }
+
+    pub(super) async fn with_source(mysql: Mysqld) -> ServerPair {
         let mut ilmenite = Server::stopped(None, &["--log-bin"]);
         ilmenite.set_port(reserve_port());
         ilmenite.restart().await;

@@ -138,7 +138,7 @@ async fn migration_copies_the_programs_and_moves_the_events_with_the_writes() {
     run(new, "RENAME USER author TO other").await;
     let said = migrate(&source, &target, &["cut-over", "--yes"], 1).await;
     assert!(
-        said.contains("shop.tick: its definer author@% does not exist"),
+        said.contains("shop.tick, shop.items: its definer author@% does not exist"),
         "{said}"
     );
     run(new, "RENAME USER other TO author").await;

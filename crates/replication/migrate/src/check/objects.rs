@@ -5,7 +5,7 @@ mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ilmenite_error::Result;
+use ilmenite_error::{Result, code};
 use ilmenite_parser::{LexMode, source_tokens};
 use ilmenite_types::Collation;
 use mysql_async::Conn;
@@ -15,7 +15,7 @@ use crate::context::{JobContext, LocalSession};
 use crate::definitions;
 use crate::findings::Findings;
 use crate::job::{ObjectName, Severity, refused};
-use crate::object::{TABLE, VIEW};
+use crate::object::{ObjectState, SEQUENCE, TABLE, VIEW};
 use crate::programs::ProgramCopier;
 use crate::source_server::{Flavor, cell, execute, query};
 use crate::sql_text::{literal, name, split_unquoted};
@@ -61,6 +61,19 @@ pub(super) async fn check(job: &JobContext, source: &mut Conn, findings: &mut Fi
             collations.apply(&mut *session).await?;
         }
         if object.is_program() {
+            continue;
+        }
+        if kind == SEQUENCE {
+            let read = crate::sequences::definition(job, source, table).await;
+            if findings
+                .attempt(read, Severity::Obstacle, table, "cannot copy the sequence")?
+                .is_some()
+                && job.request.follow
+            {
+                let message = "the old server learns a sequence's position only from ilmenite migrate fall-back, so run SETVAL \
+                       there if you fall back while Ilmenite is down";
+                findings.add(Severity::Warning, table, message);
+            }
             continue;
         }
         if kind != TABLE && kind != VIEW {
@@ -154,21 +167,75 @@ async fn check_table(
     }
     values::check_strings(job, source, table, findings).await?;
     values::check_floats(job, source, table, findings).await?;
+    let tried = try_definition(session, collations, table, &definition).await;
+    findings
+        .attempt(
+            tried,
+            Severity::Obstacle,
+            table,
+            "Ilmenite cannot create the table",
+        )
+        .map(drop)
+}
+
+/// Fails if this server could not create the table. The session must be in a database.
+async fn try_definition(
+    session: &mut dyn LocalSession,
+    collations: &DefaultCollations,
+    table: &ObjectName,
+    definition: &str,
+) -> Result<()> {
     let trial = definition.replacen(&name(&table.name), "`ilmenite_migration_check`", 1);
     match session
         .query(&format!("EXPLAIN {}", collations.spell_out(&trial)))
         .await
     {
-        Err(error) if ERRORS_OF_TRIAL_DATABASE.contains(&error.code) => Ok(()),
-        tried => findings
-            .attempt(
-                tried,
-                Severity::Obstacle,
-                table,
-                "Ilmenite cannot create the table",
-            )
-            .map(drop),
+        // The sequence of a default has not been created yet.
+        Err(error) if ERRORS_OF_TRIAL_DATABASE.contains(&error.code) || error.code == code::no_such_table => {
+            Ok(())
+        }
+        tried => tried.map(drop),
     }
+}
+
+/// Fails if one of the tables has a copy here that the source's current definition could not replace.
+pub(crate) async fn check_replaceable(
+    job: &JobContext,
+    tables: &BTreeSet<ilmenite_replica::TableKey>,
+) -> Result<()> {
+    let (mut source, mut session) = (job.source.connect().await?, job.session().await?);
+    let collations = DefaultCollations::adopt(&mut source, &mut *session).await?;
+    enter_trial_database(&mut *session).await?;
+    let view = job.services.catalog.view();
+    for object in definitions::list(&mut source, &job.request.databases).await? {
+        let table = &object.name;
+        let has_copy = view
+            .table(&table.database, &table.name)
+            .is_some_and(|copy| copy.has_rows());
+        if !has_copy || object.is_program() || !tables.contains(&table.key()) {
+            continue;
+        }
+        let tried = match object.kind.as_str() {
+            TABLE => {
+                try_definition(
+                    &mut *session,
+                    &collations,
+                    table,
+                    &definitions::of_table(&mut source, table).await?,
+                )
+                .await
+            }
+            _ if object.state == ObjectState::Failed => Err(refused(object.result.clone())),
+            _ => Ok(()),
+        };
+        tried.map_err(|error| {
+            refused(format!(
+                "{table} keeps its copy, because Ilmenite cannot create the source's table ({})",
+                error.message
+            ))
+        })?;
+    }
+    Ok(())
 }
 
 /// Reports the clauses that this server accepts, but with which some queries return other rows.

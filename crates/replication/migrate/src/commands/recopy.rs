@@ -56,6 +56,7 @@ pub(super) async fn recopy(
         }
         requested.insert(key);
     }
+    crate::check::check_replaceable(&context, &requested).await?;
     let request = |job: &mut MigrationJob| {
         check_state(job)?;
         job.recopy.requested.extend(requested.clone());

@@ -69,6 +69,7 @@ pub(super) async fn switch(
     };
     if is_cut_over {
         job.switch.reverse = reverse;
+        job.switch.accepts_differences = options.accept_differences;
         job.switch.trusted_accounts = parse_accounts(options.trusted_accounts.as_deref())?;
     }
     let plan = if job.phase == phase {
@@ -124,6 +125,7 @@ pub(super) async fn switch(
             .switch
             .trusted_accounts
             .clone_from(&job.switch.trusted_accounts);
+        stored.switch.accepts_differences = job.switch.accepts_differences;
         Ok(())
     };
     change(services, job.id, &begin).await?;

@@ -49,6 +49,9 @@ pub(crate) struct Switch {
     /// The accounts, as `user@host`, that the user trusts not to write to the read-only old server.
     #[serde(default)]
     pub trusted_accounts: Vec<String>,
+    /// Whether the user accepts that some columns of a MariaDB source mean something else here.
+    #[serde(default)]
+    pub accepts_differences: bool,
     /// Whether the cut-over has closed the old server with `super_read_only`.
     #[serde(default)]
     pub uses_super_read_only: bool,

@@ -1,5 +1,5 @@
-//! Raises the AUTO_INCREMENT counters of the new primary to those of the former one. The log alone leaves
-//! them too low after transactions that were rolled back.
+//! Raises the AUTO_INCREMENT counters and sequences of the new primary to those of the former one. The log alone
+//! leaves the counters too low after transactions that were rolled back.
 
 use ilmenite_catalog::TableId;
 use ilmenite_error::Result;
@@ -7,6 +7,7 @@ use mysql_async::Conn;
 
 use crate::context::JobContext;
 use crate::job::ObjectName;
+use crate::sequences;
 use crate::settings::database_list;
 use crate::source_server::{cell, query};
 
@@ -34,6 +35,9 @@ pub(super) async fn raise_here(context: &JobContext, old: &mut Conn) -> Result<(
             context.services.catalog.rebase_auto_id(table, next - 1).await?;
         }
     }
+    for name in sequences::migrated(context) {
+        sequences::raise_here(context, old, &name).await?;
+    }
     Ok(())
 }
 
@@ -49,6 +53,9 @@ pub(super) async fn send_back(context: &JobContext, old: &mut Conn) -> Result<bo
                 .await?;
             has_sent = true;
         }
+    }
+    for name in sequences::migrated(context) {
+        sequences::send_back(context, old, &name).await?;
     }
     Ok(has_sent)
 }

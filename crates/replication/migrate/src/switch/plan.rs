@@ -11,7 +11,7 @@ use crate::check::{has_global_privilege, own_grants};
 use crate::context::JobContext;
 use crate::findings::{Findings, unless_refused};
 use crate::job::{Finding, MigrationJob, ObjectName, Severity};
-use crate::object::{MigrationObject, ObjectState, TABLE, VIEW};
+use crate::object::{MigrationObject, ObjectState, SEQUENCE, TABLE, VIEW};
 use crate::settings::{self, Variables};
 use crate::source_server::{Flavor, cell, query, value};
 use crate::{accounts, check, definitions, programs, records, verification, way_back};
@@ -57,6 +57,7 @@ pub(crate) async fn cut_over(context: &JobContext, job: &MigrationJob) -> Result
     check_replica(context, findings).await?;
     check_objects(context, &known, &mut old, findings).await?;
     accounts::check(context, &mut old.conn, &known, findings).await?;
+    check::dialect::check(context, &mut old.conn, switch.accepts_differences, findings).await?;
     findings.0.extend(schema_changes(context).await?);
     check_servers(
         context,
@@ -389,7 +390,7 @@ async fn check_objects(
         let record = known.iter().find(|known| known.is_same_object(object));
         let problem = record.filter(|record| record.state.is_problem());
         let exists = match object.kind.as_str() {
-            TABLE | VIEW => view.table(&name.database, &name.name).is_some(),
+            TABLE | VIEW | SEQUENCE => view.table(&name.database, &name.name).is_some(),
             _ => object.is_program() && programs::exists(context, object),
         };
         match problem {

@@ -47,7 +47,8 @@ impl Column {
         let kind = match type_text.split(['(', ' ']).next().unwrap_or_default() {
             "tinyint" | "smallint" | "mediumint" | "int" | "bigint" | "decimal" | "year" => Kind::Number,
             "date" | "time" | "datetime" | "timestamp" => Kind::Temporal,
-            "char" | "varchar" | "tinytext" | "text" | "mediumtext" | "longtext" => Kind::Text,
+            "char" | "varchar" | "tinytext" | "text" | "mediumtext" | "longtext" | "uuid" | "inet4"
+            | "inet6" => Kind::Text,
             "enum" | "set" => Kind::Members,
             "bit" => Kind::Bit,
             "float" | "double" => Kind::Float,

@@ -18,7 +18,7 @@ use super::sides::{Side, Sides, text};
 use crate::collations::{self, current_name};
 use crate::context::JobContext;
 use crate::job::{ObjectName, is_about_object};
-use crate::object::{MigrationObject, ObjectState, TABLE, VIEW};
+use crate::object::{MigrationObject, ObjectState, SEQUENCE, TABLE, VIEW};
 use crate::sql_text::{literal, name};
 use properties::Properties;
 
@@ -146,6 +146,19 @@ async fn compare_object(sides: &mut Sides<'_>, object: &MigrationObject) -> Resu
         sides
             .both(|_| format!("USE {}", name(&object.name.database)))
             .await?;
+    }
+    if object.kind == SEQUENCE {
+        let shown = sides
+            .both(|_| format!("SHOW CREATE SEQUENCE {}", object.name.quoted()))
+            .await?;
+        let [source, local] = [shown.0, shown.1].map(|rows| {
+            rows.first()
+                .map(|row| crate::sequences::options(&super::sides::text(&row[1])).join(" "))
+                .unwrap_or_default()
+        });
+        return Ok(
+            (source != local).then(|| format!("the sequence has {source} on the source, but {local} here"))
+        );
     }
     let source = describe(sides, Side::Source, object).await?;
     let local = describe(sides, Side::Local, object).await?;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ilmenite_catalog::{ReplicaDialect, ReplicaFeatures, ReplicaStorage, ReverseStream, TableId};
 use ilmenite_error::{Result, code};
 use ilmenite_source::file_number;
-use ilmenite_types::Collation;
+use ilmenite_types::{Charset, Collation};
 use mysql_async::Conn;
 
 use crate::context::JobContext;
@@ -73,7 +73,11 @@ pub(super) async fn features(old: &mut Conn) -> Result<ReplicaFeatures> {
     let shown = query(old, "SHOW COLLATION").await?;
     let known: BTreeSet<u16> = shown
         .iter()
-        .filter_map(|row| Some(Collation::by_name(&cell(row, 0))?.id()))
+        // MariaDB lists a `uca1400` collation once for all character sets.
+        .flat_map(|row| {
+            Charset::all()
+                .filter_map(move |charset| Some(Collation::by_name_in(&cell(row, 0), charset)?.id()))
+        })
         .collect();
     let missing = Collation::all().filter(|collation| !known.contains(&collation.id()));
     let missing_collations = missing.map(|collation| collation.name().to_owned()).collect();

@@ -1,0 +1,136 @@
+//! Tests what only MariaDB has against a real server: its collations, types and sequences, and its dialect.
+
+use ilmenite_oracle::Mysqld;
+use ilmenite_testkit::data_root;
+use ilmenite_types::Collation;
+use mysql_async::prelude::Queryable;
+
+use super::fixture::{ServerPair, run_all};
+use crate::support::{error, rows, run, value};
+
+const CONTRACTIONS: &str =
+    include_str!("../../../../foundation/types/src/collation/weights/uca_14_0_0_contractions.txt");
+
+/// Starts a MariaDB with the default collation of version 11.8.
+async fn start() -> ServerPair {
+    let options = [
+        "--log-bin=binlog",
+        "--binlog-format=ROW",
+        "--server-id=7",
+        "--innodb-flush-log-at-trx-commit=2",
+        "--character-set-server=utf8mb4",
+        "--collation-server=utf8mb4_uca1400_ai_ci",
+        "--skip-name-resolve",
+    ];
+    let program = Mysqld::find_mariadb().unwrap();
+    ServerPair::with_source(Mysqld::start(&program, &data_root(), &options).await.unwrap()).await
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn every_code_point_and_contraction_has_mariadbs_weights() {
+    /// The last weights of this suffix are no padding at any level.
+    const SUFFIX: &str = "x\u{ff9e}";
+    let pair = start().await;
+    let mut old = pair.connect_mysql().await;
+    let collation = Collation::by_name("utf8mb4_uca1400_as_cs").unwrap();
+    let weights =
+        |text: &str| format!("WEIGHT_STRING(CONCAT({text}, _utf8mb4 '{SUFFIX}') COLLATE {collation})");
+    let character = "CONVERT(CHAR(seq USING utf32) USING utf8mb4)";
+    let all = format!(
+        "SELECT {character}, {} FROM mysql.seq_0_to_1114111 WHERE seq NOT BETWEEN 0xd800 AND 0xdfff",
+        weights(character)
+    );
+    run(&mut old, "SET NAMES utf8mb4").await;
+    let mut expected: Vec<(String, Vec<u8>)> = old.query(all).await.unwrap();
+    for text in CONTRACTIONS.lines().map(|line| format!("'{line}'")) {
+        expected.extend(
+            old.query(format!("SELECT {text}, {}", weights(&text)))
+                .await
+                .unwrap(),
+        );
+    }
+    assert_eq!(expected.len(), 0x11_0000 - 0x800 + CONTRACTIONS.lines().count());
+    let differs = |(text, theirs): &&(String, Vec<u8>)| {
+        let mut key = Vec::new();
+        collation.sort_key(format!("{text}{SUFFIX}").as_bytes(), &mut key);
+        !key.chunks(2)
+            .filter(|weight| *weight != [0, 0])
+            .eq(theirs.chunks(2))
+    };
+    assert_eq!(
+        Vec::from_iter(expected.iter().filter(differs).take(5)),
+        Vec::<&(String, Vec<u8>)>::new()
+    );
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn types_and_sequences_make_the_round_trip_and_differences_need_consent() {
+    let pair = start().await;
+    let (mut old, mut new) = (pair.connect_mysql().await, pair.ilmenite.connect().await);
+    run_all(&mut old, &[
+        // A server that resolves no names cannot show the privileges of the accounts that it was installed with.
+        "DELETE FROM mysql.global_priv WHERE user = '' OR host = @@hostname", "FLUSH PRIVILEGES",
+        "CREATE DATABASE shop", "USE shop", "CREATE SEQUENCE s START 5",
+        "CREATE TABLE t (id BIGINT PRIMARY KEY DEFAULT NEXTVAL(s), u UUID UNIQUE, a INET4, b INET6, name VARCHAR(9) UNIQUE, \
+         j JSON, p POINT, z TEXT COMPRESSED)",
+        "INSERT INTO t (u, a, b, name, j, p) VALUES \
+         ('ffffffff-0000-1000-8000-000000000000', '9.0.0.0', '1::', 'é', '[1]', ST_GeomFromText('POINT(13.4 52.5)', 4326))",
+    ]).await;
+    let printed = pair.migrate(&["--check", "--follow", "shop"], 1).await;
+    let obstacles = &printed[printed.find("obstacle:").unwrap()..];
+    for named in [
+        "shop.t.j: this JSON",
+        "shop.t.p: MariaDB treats its SRID 4326",
+        "shop.t.z: MariaDB cannot read COMPRESSED",
+    ] {
+        assert!(
+            obstacles.contains(named) && !obstacles.contains("warning:"),
+            "{printed}"
+        );
+    }
+    run(&mut old, "ALTER TABLE t MODIFY z TEXT").await;
+    pair.migrate(&["--follow", "shop"], 0).await;
+    run_all(&mut old, &[
+        "INSERT INTO t (u, a, b) VALUES ('00000000-0000-1000-8000-000000000001', '10.0.0.0', '::ffff:1.2.3.4')",
+        "CREATE TABLE later (name VARCHAR(9) PRIMARY KEY) COLLATE uca1400_as_ci",
+    ]).await;
+    pair.migrate(&["verify"], 0).await;
+    assert!(
+        !error(&mut new, "DELETE FROM shop.t")
+            .await
+            .message
+            .contains("RESET")
+    );
+
+    let alter = "SET STATEMENT sql_log_bin = 0 FOR ALTER TABLE later MODIFY name VARCHAR(9) COLLATE";
+    run(&mut old, &format!("{alter} uca1400_czech_ai_ci")).await;
+    assert!(
+        pair.migrate(&["recopy", "shop.later"], 1)
+            .await
+            .contains("keeps its copy")
+    );
+    run(&mut old, &format!("{alter} uca1400_as_ci")).await;
+
+    let accounts = value(
+        &mut old,
+        "SELECT GROUP_CONCAT(user, '@', host) FROM mysql.user WHERE super_priv = 'Y'",
+    )
+    .await;
+    let mut cut_over = vec!["cut-over", "--yes", "--trust-accounts", &accounts];
+    let printed = pair.migrate(&cut_over, 1).await;
+    assert!(printed.contains("2 obstacles"), "{printed}");
+    cut_over.push("--accept-differences");
+    pair.migrate(&cut_over, 0).await;
+    let insert = "INSERT INTO shop.t (u, a, b) VALUES (UUID(), '1.0.0.0', '::') RETURNING id";
+    assert_eq!(value(&mut new, insert).await, "1005");
+    run(&mut new, "DO SETVAL(shop.s, 7000)").await;
+    pair.migrate(&["fall-back", "--yes"], 0).await;
+    assert!(value(&mut old, insert).await.parse::<u64>().unwrap() > 7000);
+    pair.migrate(&["verify"], 0).await;
+    for column in ["u", "a", "b"] {
+        let sql = format!("SELECT id, u, a, b, name = 'E' FROM shop.t ORDER BY {column}, id");
+        assert_eq!(rows(&mut new, &sql).await, rows(&mut old, &sql).await);
+    }
+}
