@@ -4,11 +4,12 @@
 
 use std::time::Duration;
 
-use super::columns::{COLLATIONS, collate};
+use super::columns::{any_collation, collate};
 use super::objects;
 use super::tables::Table;
 use super::transcript::{RecordedSession, Side};
 use crate::chain::programs;
+use crate::generator::Dialect;
 use crate::rng::OracleRng;
 
 /// The number of random definitions that are tried for one table.
@@ -26,6 +27,7 @@ pub(super) struct Traffic {
 }
 
 pub(super) struct Application {
+    source: Dialect,
     rng: OracleRng,
     session: RecordedSession,
     /// The session of `root`, whose host differs between the servers.
@@ -38,7 +40,7 @@ pub(super) struct Application {
 }
 
 impl Application {
-    pub(super) fn new(seed: u64, primary: &Side) -> Application {
+    pub(super) fn new(seed: u64, primary: &Side, source: Dialect) -> Application {
         let mut rng = OracleRng::new(seed);
         let script = if rng.percent(15) {
             programs::script(seed)
@@ -46,6 +48,7 @@ impl Application {
             Vec::new()
         };
         Application {
+            source,
             rng,
             session: primary.session("app"),
             administrator: None,
@@ -65,7 +68,7 @@ impl Application {
 
     pub(super) async fn install(&mut self) -> Result<(), String> {
         if self.rng.percent(50) {
-            let collation = collate(self.rng.pick::<&str>(COLLATIONS));
+            let collation = collate(any_collation(&mut self.rng, self.source));
             self.session
                 .attempt(&format!("ALTER DATABASE shop {collation}"))
                 .await;
@@ -140,7 +143,8 @@ impl Application {
         self.serial += 1;
         let parents = if database == "shop" { &self.tables[..] } else { &[] };
         for _ in 0..CREATE_ATTEMPTS {
-            let (table, definition) = Table::random(&mut self.rng, format!("t{}", self.serial), parents);
+            let (table, definition) =
+                Table::random(&mut self.rng, self.source, format!("t{}", self.serial), parents);
             let name = format!("{database}.{}", table.name);
             if self
                 .session
@@ -192,7 +196,7 @@ impl Application {
             7 | 8 => self.create_object().await,
             _ => {
                 self.serial += 1;
-                let sql = table.alter(&mut self.rng, self.serial);
+                let sql = table.alter(&mut self.rng, self.source, self.serial);
                 let name = self.tables[at].name.clone();
                 if (table.name == name || !self.has_dependents(&name).await)
                     && self.session.attempt(&sql).await

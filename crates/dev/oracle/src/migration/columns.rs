@@ -3,7 +3,7 @@
 use crate::generator::{CLASSES, Dialect, Type};
 use crate::rng::OracleRng;
 
-pub(super) const COLLATIONS: &[&str] = &[
+const COLLATIONS: &[&str] = &[
     "utf8mb4_0900_ai_ci",
     "utf8mb4_general_ci",
     "utf8mb4_bin",
@@ -37,6 +37,28 @@ const DOCUMENTS: &str = "JSON_OBJECT('a', 19.90)|JSON_OBJECT('a', 2.123456789012
     JSON_OBJECT('a', TIMESTAMP '2020-01-02 03:04:05')|JSON_ARRAY(x'00ff')|JSON_ARRAY(CAST(5 AS UNSIGNED))|\
     JSON_ARRAY(-0e0, 1e0)|JSON_OBJECT('a', JSON_ARRAY(0.10), '😀', '')|'null'|'[1e300, 0.1]'|\
     '{\"a\": -9223372036854775808}'|JSON_ARRAY(REPEAT('x', 300), 1.0)";
+const UUIDS: &str = "'ffffffff-0000-1000-8000-000000000001'|'00000000-0000-4000-8000-FF0000000000'|\
+    '0190A0B0C0D070008000000000000000'|'00000000-0000-0000-0000-000000000000'|x'112233445566778899aabbccddee0000'";
+/// The types that only MariaDB has, or that mean something else there.
+const MARIADB_TYPES: &[(&str, &str)] = &[
+    ("UUID", UUIDS),
+    ("INET4", "'9.0.0.0'|'10.0.0.1'|'255.255.255.255'|'0.0.0.0'"),
+    (
+        "INET6",
+        "'::'|'1::'|'::ffff:1.2.3.4'|'1:0:2:3:4:5:6:7'|'::1.2.3.4'|'FE80::1'",
+    ),
+    ("JSON", DOCUMENTS),
+    ("POINT", "POINT(1, 2)|ST_GeomFromText('POINT(13.4 52.5)', 4326)"),
+    ("TEXT COMPRESSED", STRINGS),
+];
+const MARIADB_COLLATIONS: &[&str] = &[
+    "utf8mb4_uca1400_ai_ci",
+    "utf8mb4_uca1400_as_cs",
+    "utf8mb4_uca1400_nopad_as_ci",
+    "utf8mb3_uca1400_ai_ci",
+    "utf8mb4_nopad_bin",
+];
+
 const EDGE_TYPES: &[(&str, &str)] = &[
     ("FLOAT", FLOATS),
     ("DOUBLE", DOUBLES),
@@ -79,6 +101,15 @@ pub(super) struct Column {
     values: Vec<String>,
 }
 
+pub(super) fn any_collation(rng: &mut OracleRng, source: Dialect) -> &'static str {
+    let collations = if source == Dialect::MariaDb && rng.percent(50) {
+        MARIADB_COLLATIONS
+    } else {
+        COLLATIONS
+    };
+    rng.pick::<&str>(collations)
+}
+
 /// Returns the clause that selects a collation and its character set.
 pub(super) fn collate(collation: &str) -> String {
     let charset = collation.split('_').next().unwrap_or_default();
@@ -95,8 +126,8 @@ impl Column {
         }
     }
 
-    pub(super) fn string(rng: &mut OracleRng, name: &str, sql_type: &str) -> Column {
-        let collation = *rng.pick(COLLATIONS);
+    pub(super) fn string(rng: &mut OracleRng, source: Dialect, name: &str, sql_type: &str) -> Column {
+        let collation = any_collation(rng, source);
         // These bytes have no Unicode character, or one that decoders disagree about. Most gbk columns lack
         // them, because a column that `--check` refuses does not test its collation.
         let unmapped = match collation.split('_').next() {
@@ -110,15 +141,19 @@ impl Column {
         Column::new(name, &sql_type, "NOT NULL", values.trim_end_matches('|'))
     }
 
-    pub(super) fn random(rng: &mut OracleRng, name: &str) -> Column {
+    pub(super) fn random(rng: &mut OracleRng, source: Dialect, name: &str) -> Column {
         let mut column = match rng.below(12) {
+            0..=2 if source == Dialect::MariaDb => {
+                let (sql_type, values) = rng.pick(MARIADB_TYPES);
+                Column::new(name, sql_type, "", values)
+            }
             0..=5 => {
                 let (sql_type, values) = rng.pick(EDGE_TYPES);
                 Column::new(name, sql_type, "", values)
             }
             6 | 7 => {
                 let sql_type = *rng.pick(&["VARCHAR(12)", "CHAR(4)", "TEXT"]);
-                Column::string(rng, name, sql_type)
+                Column::string(rng, source, name, sql_type)
             }
             8 => Column::new(name, "VARCHAR(12)", "", STRINGS),
             _ => {

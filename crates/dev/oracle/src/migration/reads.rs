@@ -177,6 +177,23 @@ async fn queries(old: &mut Client, version: &str) -> Result<Vec<Query>, String> 
             });
             continue;
         }
+        let function = match data_type.as_str() {
+            "longtext" => Some((
+                format!("JSON_TYPE(JSON_EXTRACT(JSON_ARRAY({column}), '$[0]')) = 'STRING'"),
+                "this JSON column",
+            )),
+            "point" => Some((format!("ST_X({column}) + 0e0"), "MariaDB treats its SRID")),
+            _ => None,
+        };
+        if let Some((call, warning)) = function.filter(|_| version.contains("MariaDB")) {
+            rankings.push(Query {
+                sql: format!("SELECT HEX({column}), {call} FROM shop.{table}"),
+                required_warning: Some(warning.into()),
+            });
+        }
+        if ["uuid", "inet4", "inet6"].contains(&&*data_type) {
+            queries.push(format!("SELECT a.{column}, HEX(a.{column}), SUM(a.{column} > b.{column}) FROM shop.{table} a, shop.{table} b GROUP BY 1, 2"));
+        }
         if data_type.ends_with("char") || data_type.ends_with("text") {
             rankings.push(ranking(&table, &column));
             queries.push(format!(

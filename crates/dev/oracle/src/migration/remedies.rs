@@ -17,12 +17,14 @@ pub(super) fn refusals(output: &str) -> Vec<String> {
 
 /// Returns whether an error line only counts the obstacles.
 pub(super) fn is_summary(line: &str) -> bool {
-    line.contains("obstacles would prevent")
+    line.contains("would prevent a cut-over")
 }
 
 /// Returns whether the refusal is resolved at the cut-over, so that the copy runs with the original setting.
 pub(super) fn is_deferred(refusal: &str) -> bool {
-    refusal.contains("OFF_PERMISSIVE") || refusal.contains("--trust-accounts")
+    ["OFF_PERMISSIVE", "--trust-accounts", "--accept-differences"]
+        .iter()
+        .any(|remedy| refusal.contains(remedy))
 }
 
 fn matches<'a>(pattern: &str, text: &'a str) -> Vec<&'a str> {
@@ -47,6 +49,11 @@ pub(super) fn statements(refusal: &str, has_persisted: bool) -> Vec<String> {
     if has_persisted {
         let kinds = ["TABLE", "VIEW", "FUNCTION", "TRIGGER", "EVENT"];
         statements.extend(kinds.map(|kind| format!("DROP {kind} IF EXISTS {object}")));
+    } else if refusal.contains("COMPRESSED") {
+        let columns = matches(r"shop\.[a-z]+\d+\.\w+", refusal)
+            .into_iter()
+            .filter_map(|column| column.rsplit_once('.'));
+        statements.extend(columns.map(|(table, column)| format!("ALTER TABLE {table} MODIFY {column} TEXT")));
     } else if let Some(column) = matches(r"\b(g_\w+|[ac]\d+|code|parent)\b", refusal).first() {
         statements.push(format!("ALTER TABLE {object} DROP COLUMN g_{column}"));
         statements.push(match column.starts_with("g_") {

@@ -16,6 +16,7 @@ use super::source::{self, APPLICATION_ACCOUNT, PASSWORD, SourceServer};
 use super::transcript::{Side, Transcript};
 use super::{Failure, remedies};
 use crate::client::ServerEndpoint;
+use crate::generator::Dialect;
 use crate::rng::OracleRng;
 
 /// The time limit of a command, and of a replica that catches up. It only guards against a hang.
@@ -164,7 +165,15 @@ impl<'a> Scenario<'a> {
                 source: source.endpoint(),
                 target: new.clone(),
             },
-            application: Application::new(seed, &old),
+            application: Application::new(
+                seed,
+                &old,
+                if source.is_mariadb() {
+                    Dialect::MariaDb
+                } else {
+                    Dialect::MySql
+                },
+            ),
             old,
             new,
             is_cut_over: false,
@@ -285,7 +294,7 @@ impl<'a> Scenario<'a> {
                 .require("SELECT CONCAT(user, '@', host) FROM mysql.user WHERE super_priv = 'Y'")
                 .await?;
             let exempt: Vec<String> = exempt.into_iter().flatten().flatten().collect();
-            arguments += &format!(" --trust-accounts {}", exempt.join(","));
+            arguments += &format!(" --accept-differences --trust-accounts {}", exempt.join(","));
         }
         Ok(arguments)
     }

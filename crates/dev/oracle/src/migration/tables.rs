@@ -1,6 +1,7 @@
 //! Generates tables, and the DML and schema changes for them.
 
-use super::columns::{COLLATIONS, Column, collate};
+use super::columns::{Column, any_collation, collate};
+use crate::generator::Dialect;
 use crate::rng::OracleRng;
 
 const IDS: &str = "0|1|2|3|4|5|6|7|8|9|10|11|12|13|14|15|16|17|-1|1000";
@@ -18,13 +19,18 @@ pub(super) struct Table {
 
 impl Table {
     /// Returns a table and the part of its CREATE TABLE that follows the name. A server may refuse it.
-    pub(super) fn random(rng: &mut OracleRng, name: String, parents: &[Table]) -> (Table, String) {
+    pub(super) fn random(
+        rng: &mut OracleRng,
+        source: Dialect,
+        name: String,
+        parents: &[Table],
+    ) -> (Table, String) {
         let mut columns = vec![
             Column::new("id", "INT", "NOT NULL", IDS),
-            Column::string(rng, "code", "VARCHAR(8)"),
+            Column::string(rng, source, "code", "VARCHAR(8)"),
             Column::new("n", "INT", "NULL", "0|1|2"),
         ];
-        columns.extend((0..rng.between(1, 4)).map(|at| Column::random(rng, &format!("c{at}"))));
+        columns.extend((0..rng.between(1, 4)).map(|at| Column::random(rng, source, &format!("c{at}"))));
         let (constraint, key) = match rng.below(12) {
             0..=2 => (None, None),
             3 => (Some("UNIQUE KEY by_id (id)"), Some(0)),
@@ -68,7 +74,7 @@ impl Table {
             0..=2 => "ENGINE = MyISAM".into(),
             3 => format!("ENGINE = {}", rng.pick(&["MEMORY", "Aria"])),
             4 => "PARTITION BY HASH (id) PARTITIONS 2".into(),
-            5..=8 => collate(rng.pick::<&str>(COLLATIONS)),
+            5..=8 => collate(any_collation(rng, source)),
             _ => String::new(),
         };
         let parts: Vec<String> = columns.iter().map(Column::definition).chain(clauses).collect();
@@ -105,7 +111,7 @@ impl Table {
     }
 
     /// Returns a schema change, and applies it to this description. `serial` makes new names unique.
-    pub(super) fn alter(&mut self, rng: &mut OracleRng, serial: usize) -> String {
+    pub(super) fn alter(&mut self, rng: &mut OracleRng, source: Dialect, serial: usize) -> String {
         let (name, last) = (self.name.clone(), self.columns.len() - 1);
         let change = match rng.below(13) {
             0 | 1 => format!("ADD {}", index(rng, &self.columns, &format!("k{serial}"))),
@@ -124,7 +130,7 @@ impl Table {
                 format!("RENAME TO {}", self.name)
             }
             _ => {
-                let column = Column::random(rng, &format!("a{serial}"));
+                let column = Column::random(rng, source, &format!("a{serial}"));
                 let change = format!(
                     "ADD COLUMN {}{}",
                     column.definition(),
