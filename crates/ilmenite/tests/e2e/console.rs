@@ -444,6 +444,10 @@ async fn console_prevents_html_and_sql_injection() {
         assert!(root.get("/?search=%5C%27%20OR%201%3D1%20--%20").await.body.contains("No jobs match"));
         run(&mut conn, "CREATE TABLE t (a INT PRIMARY KEY)").await;
         run(&mut conn, "INSERT INTO t VALUES (1)").await;
+        run(&mut conn, "LOCK TABLES t WRITE").await;
+        run(&mut conn, "UNLOCK TABLES").await;
+        assert!(!root.get("/").await.body.contains("lock table"));
+        assert!(root.get("/?search=lock").await.body.contains("unlock table"));
         for statement in ["ANALYZE DELETE FROM t", "DELETE FROM t", "", "/* ALTER */ DELETE FROM t", "DROP TABLE t; DROP TABLE t"] {
             let fields = [("database", "test"), ("statement", statement), ("act", "run")];
             let answer = root.post("/change", &fields).await;

@@ -56,6 +56,19 @@ pub(crate) fn job_filter(name: &str) -> Option<JobFilter> {
 /// Lists jobs, active ones first. `search` matches the id, table, type, state, statement, comments or
 /// submitter.
 pub(crate) fn jobs((.., condition): JobFilter, search: &str) -> String {
+    jobs_where(condition, search)
+}
+
+/// Like `jobs`, but lists finished LOCK TABLES and UNLOCK TABLES jobs only in a search.
+pub(crate) fn schema_changes(filter @ (.., condition): JobFilter, search: &str) -> String {
+    if !search.trim().is_empty() {
+        return jobs(filter, search);
+    }
+    let is_change = "(JOB_TYPE NOT IN ('lock table', 'unlock table') OR END_TIME IS NULL)";
+    jobs_where(&format!("{condition} AND {is_change}"), search)
+}
+
+fn jobs_where(condition: &str, search: &str) -> String {
     let search = quoted(&search.trim().to_lowercase());
     format!(
         "SELECT *, {ELAPSED} FROM information_schema.ddl_jobs WHERE JOB_TYPE NOT LIKE '%subjob%' AND {condition} AND \

@@ -60,6 +60,7 @@ pub(crate) fn latency(seconds: f64) -> String {
 
 /// Renders the beginning of a statement for a list.
 pub(crate) fn excerpt(text: &str) -> Markup {
+    let text = &without_dump_comments(text);
     let begin = &text[..text.floor_char_boundary(240)];
     html! { code { (begin) @if begin.len() < text.len() { " …" } } }
 }
@@ -212,9 +213,33 @@ pub(crate) fn encoded(text: &str) -> String {
     form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }
 
+/// Removes the marks of the executable comments in which a dump writes a trigger, view or event. The recorded
+/// statement starts inside the first of them.
+fn without_dump_comments(text: &str) -> String {
+    let is_dumped = text
+        .find("*/")
+        .is_some_and(|end| !text[..end].contains(['/', '\'', '"', '`']));
+    if !is_dumped {
+        return text.to_owned();
+    }
+    let parts = text
+        .split("/*!")
+        .map(|part| part.trim_start_matches(|c: char| c.is_ascii_digit()).trim_start());
+    parts.map(|part| part.replacen("*/", "", 1)).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_dumped_statements_lose_their_comment_marks() {
+        let dumped = "CREATE*/ /*!50017 DEFINER=`a`@`%`*/ /*!50003 TRIGGER t";
+        assert_eq!(without_dump_comments(dumped), "CREATE DEFINER=`a`@`%` TRIGGER t");
+        for other in ["ALTER /*! x */ TABLE t", "ALTER TABLE t COMMENT '*/'"] {
+            assert_eq!(without_dump_comments(other), other);
+        }
+    }
 
     #[test]
     fn numbers_have_units() {

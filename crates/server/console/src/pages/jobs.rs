@@ -44,7 +44,7 @@ impl Page for Jobs {
         // Fetch one more job than is shown, to detect whether the list is incomplete.
         QueryBatch::of([queries::first(
             SHOWN + 1,
-            &queries::jobs(self.kind(), &self.search),
+            &queries::schema_changes(self.kind(), &self.search),
         )])
     }
 

@@ -230,6 +230,9 @@ fn objects(objects: &ResultSet) -> Markup {
                         td {
                             @match object.text("STATE") {
                                 "copying" | "verifying" => (rows_bar(object, object.text("OBJECT"))),
+                                "equal" if object.text("RESULT").contains(", hash ") => span title=(object.text("RESULT")) {
+                                    "Equal to the source"
+                                },
                                 _ => (object.text("RESULT")),
                             }
                             @if let Some(job) = object.get("DDL_JOB_ID") {
