@@ -101,7 +101,11 @@ SLICES = [
     ),
     Slice(
         "benchmarks",
-        commands=("cargo test --locked -p ilmenite-bench --bin bench", '"$programs/bench" all --smoke'),
+        commands=(
+            "dpkg -s dataset-fashion-mnist || { apt-get update -qq && apt-get install -y -qq dataset-fashion-mnist; }",
+            "cargo test --locked -p ilmenite-bench --bin bench",
+            '"$programs/bench" all --smoke',
+        ),
     ),
     Slice(
         "instructions",

@@ -15,6 +15,7 @@ mod sysbench;
 mod testbed;
 mod tpch;
 mod under_load;
+mod vector;
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -70,6 +71,7 @@ enum Section {
     Orders,
     UuidOrders,
     Fulltext,
+    Vector,
     UnderLoad,
     Sysbench,
     Applications,
@@ -87,7 +89,9 @@ impl Section {
     fn includes(self, system: System) -> bool {
         match system {
             System::Ilmenite => true,
-            _ if matches!(self, Section::Orders | Section::UuidOrders) => system == System::Postgres,
+            _ if matches!(self, Section::Orders | Section::UuidOrders | Section::Vector) => {
+                system == System::Postgres
+            }
             System::Mysql => true,
             System::Mariadb => !matches!(self, Section::Aged | Section::Applications),
             System::Postgres => matches!(
@@ -105,6 +109,7 @@ impl Section {
             Section::Orders => orders::measure(testbed, orders::Origin::Import).await,
             Section::UuidOrders => orders::measure(testbed, orders::Origin::Dml).await,
             Section::Fulltext => fulltext::measure(testbed).await,
+            Section::Vector => vector::measure(testbed).await,
             Section::UnderLoad => under_load::measure(testbed).await,
             Section::Sysbench => sysbench::measure(testbed).await,
             Section::Applications => applications::measure(testbed, &args.applications).await,
