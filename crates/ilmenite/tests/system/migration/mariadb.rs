@@ -1,4 +1,4 @@
-//! Tests what only MariaDB has against a real server: its collations, types and sequences, and its dialect.
+//! Tests MariaDB's collations, types, sequences and dialect against a real server.
 
 use ilmenite_oracle::Mysqld;
 use ilmenite_testkit::data_root;
@@ -133,4 +133,21 @@ async fn types_and_sequences_make_the_round_trip_and_differences_need_consent() 
         let sql = format!("SELECT id, u, a, b, name = 'E' FROM shop.t ORDER BY {column}, id");
         assert_eq!(rows(&mut new, &sql).await, rows(&mut old, &sql).await);
     }
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn geometry_column_that_cannot_be_read_is_not_taken_for_an_empty_one() {
+    let pair = start().await;
+    let statements = [
+        "CREATE DATABASE shop",
+        "CREATE TABLE shop.t (id INT PRIMARY KEY, p POINT)",
+        "ALTER TABLE shop.t DISCARD TABLESPACE",
+    ];
+    run_all(&mut pair.connect_mysql().await, &statements).await;
+    let printed = pair.migrate(&["--check", "--follow", "shop"], 1).await;
+    assert!(
+        printed.contains("obstacle: shop.t.p: the source does not show"),
+        "{printed}"
+    );
 }

@@ -36,7 +36,13 @@ pub(crate) async fn check(
             "SELECT TABLE_NAME, CONSTRAINT_NAME FROM information_schema.CHECK_CONSTRAINTS \
              WHERE CONSTRAINT_SCHEMA = {of} AND LEVEL = 'Column' AND CHECK_CLAUSE LIKE 'json\\_valid(%' ORDER BY 1, 2"
         );
-        for row in unless_refused(query(source, &sql).await)?.unwrap_or_default() {
+        let checks = unless_refused(query(source, &sql).await)?;
+        if checks.is_none() {
+            let message =
+                "the source does not list its JSON columns, which are plain text here; check their queries";
+            differs(findings, database.clone(), message);
+        }
+        for row in checks.into_iter().flatten() {
             let message = "this JSON column is plain text here, so JSON_OBJECT, JSON_ARRAY and their aggregates quote its \
                            values, and JSON_VALUE returns 'true' instead of 1; wrap it in JSON_EXTRACT(column, '$') in those \
                            calls, and check comparisons with booleans";
@@ -59,7 +65,11 @@ pub(crate) async fn check(
                 name(&field),
                 table.quoted()
             );
-            let rows = unless_refused(query(source, &sql).await)?.unwrap_or_default();
+            let Some(rows) = unless_refused(query(source, &sql).await)? else {
+                let message = "the source does not show this column's SRIDs; check that none is geographic";
+                differs(findings, column, message);
+                continue;
+            };
             let srids = Vec::from_iter(rows.iter().filter_map(|row| cell(row, 0).parse::<u32>().ok()));
             if let Some(srid) = srids
                 .iter()
