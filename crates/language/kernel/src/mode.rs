@@ -105,7 +105,7 @@ impl SqlMode {
         self.has(Self::STRICT_TRANS_TABLES | Self::STRICT_ALL_TABLES)
     }
 
-    /// Returns whether this is the mode that dump programs set. It allows what only MariaDB's dumps contain.
+    /// Returns whether this is the mode that dump programs set. It allows the extensions in MariaDB's dumps.
     pub fn loads_dump(self) -> bool {
         self.has(Self::NO_AUTO_VALUE_ON_ZERO) && !self.is_strict()
     }

@@ -83,7 +83,7 @@ pub(crate) async fn run<'a>(cx: &mut DmlContext<'a>, plan: &'a DeletePlan) -> Re
 /// The state of a DELETE for one of its targets.
 struct Deleter<'a> {
     target: Target<'a>,
-    /// Each row has the values of the RETURNING clause, whose subqueries must still see what the deletion removes.
+    /// The rows with their RETURNING values, which are computed before the deletion and its cascades.
     batch: WriteBatch<(StoredRow, Option<Row>)>,
     /// The number of rows that the statement has deleted.
     deleted: u64,
