@@ -6,8 +6,7 @@
 //!   its schema state and enforces foreign keys. `change.rs` defines its inputs and results, and `batch.rs`
 //!   buffers the encoded entries. `table_cache.rs` caches the writer of each table version.
 //! - `encoding.rs`: builds row and index codecs from catalog definitions. `terms.rs` derives the entries
-//!   of FULLTEXT, SPATIAL and VECTOR indexes, and `fulltext.rs` supplies the tokenizer. `document_ids.rs` numbers
-//!   the rows of a full-text search.
+//!   of FULLTEXT, SPATIAL and VECTOR indexes, and `fulltext.rs` supplies the tokenizer.
 //! - `generated_columns.rs`: evaluates generated columns and CHECK constraints. [`RowExtender`] adds unstored
 //!   generated columns to a stored row. DML encodes index entries from such rows.
 //! - `index_entries.rs` ([`IndexEntries`]): computes and encodes the entries of many rows, for index builds and
@@ -62,7 +61,6 @@ mod check;
 mod convert;
 mod default_value;
 mod digest;
-mod document_ids;
 mod duplicate;
 mod encoding;
 mod error;
@@ -100,7 +98,6 @@ pub use check::{
 pub use convert::RowConverter;
 pub use default_value::default_value_at;
 pub use digest::RangeDigest;
-pub use document_ids::Documents;
 pub use duplicate::{decode_duplicate, duplicate_error, handle_text, row_text, value_text, values_text};
 pub use encoding::{
     IndexCodec, TableCodec, handle_layout, index_layout, is_in_handle, missing_value, row_column,

@@ -1,9 +1,10 @@
 //! Full-text searches. A scan gets the results of its searches before it reads a row, and then looks up the
 //! relevance of each row by its handle.
 //!
-//! `search` runs one search. The operator that fetches the matching
+//! `search` runs one search, and `documents` numbers the rows for it. The operator that fetches the matching
 //! rows is in `scan::search`.
 
+mod documents;
 mod search;
 
 use std::sync::Arc;
@@ -16,11 +17,11 @@ use ilmenite_expr::text_of;
 use ilmenite_fulltext::{DocumentId, Hit, SearchMode};
 use ilmenite_plan::{EvalRequirements, TableScan};
 use ilmenite_store::{KeyRange, ReadRecorder};
-use ilmenite_table::Documents;
 use ilmenite_types::Datum;
 use parking_lot::Mutex;
 
 use crate::runtime::{MemoryGuard, Runtime};
+use documents::Documents;
 
 /// The matches of one search.
 pub(crate) struct SearchResult {

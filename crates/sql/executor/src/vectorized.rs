@@ -1,6 +1,6 @@
 //! Vectorized, parallel execution of plan fragments that read many rows.
 //!
-//! 1. `ilmenite_plan::vectorizable` selects the fragments: scans with their filters, hash joins, index joins,
+//! 1. `eligibility` selects the fragments: scans with their filters, hash joins, index joins,
 //!    aggregations and projections.
 //! 2. `pipeline_builder` turns a fragment into a pipeline, which is a source followed by steps. The source is
 //!    a table (`scan`) or materialized rows (`materialize`). It is split into units of work called *morsels*,
@@ -19,6 +19,7 @@
 
 mod adaptive_join;
 mod column_pruning;
+mod eligibility;
 mod groups;
 mod join;
 mod lookup;
@@ -33,7 +34,7 @@ mod stream;
 use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::Result;
 use ilmenite_expr::vectorized::Batch;
-use ilmenite_plan::{Node, vectorizable};
+use ilmenite_plan::Node;
 
 use super::runtime::{BATCH_ROWS, Executor, Runtime};
 use crate::build::build_rows;
@@ -42,7 +43,7 @@ use stream::Stream;
 
 /// Builds a vectorized executor for `node`, or returns `None` if the node is not eligible.
 pub(crate) fn build(node: &Node) -> Option<Box<dyn Executor + '_>> {
-    let read_rows = vectorizable::rows_read(node)?;
+    let read_rows = eligibility::rows_read(node)?;
     Some(Box::new(VectorizedExecutor {
         node,
         read_rows,
@@ -83,8 +84,8 @@ impl VectorizedExecutor<'_> {
         // A cached plan has only a generic estimate for `id BETWEEN ? AND ?`, so estimate again with the
         // actual values.
         let by_values = || {
-            let scan = vectorizable::only_scan(self.node)?;
-            Some(vectorizable::cost_rows(scan, scan.rows_in_ranges(&rt.eval)?))
+            let scan = eligibility::only_scan(self.node)?;
+            Some(eligibility::cost_rows(scan, scan.rows_in_ranges(&rt.eval)?))
         };
         has_written
             || rt.locks_within(self.node)

@@ -16,10 +16,6 @@
 //! - `custom_plan` decides when a cached plan should be replaced by one for the actual parameter values,
 //!   using `selectivity`. `full_scan_fallback` lets an index join switch to a table scan.
 //! - `index_probes` names the key ranges that are counted before a plan is trusted.
-//! - `optimizer_switch` is the set of optimizations that a plan may use. `safety_limits` enforces
-//!   `sql_safe_updates` and `max_join_size` on a finished plan.
-//! - [`cost`] is the cost model, with which the planner compares plans. [`vectorizable`] tells which fragments can
-//!   run on columns.
 //! - `pushdown` chooses at execution time the operators that the store's coprocessor evaluates.
 //! - `explain` and `expr_format` format a plan for EXPLAIN, and `digest` computes plan digests.
 //!
@@ -36,7 +32,6 @@
 
 mod bound_conversion;
 mod column_bound;
-pub mod cost;
 mod custom_plan;
 mod digest;
 mod dml;
@@ -48,18 +43,15 @@ mod index_probes;
 mod key_ranges;
 mod lock_mode;
 mod node;
-mod optimizer_switch;
 mod partition_pruning;
 mod privilege;
 mod pushdown;
-mod safety_limits;
 mod scan_decoders;
 mod selectivity;
 mod spans;
 mod statement;
 mod table;
 pub mod traversal;
-pub mod vectorizable;
 
 pub use column_bound::{ColumnBound, Interval, IntervalEndpoint, is_exact, like_prefix, pinned};
 pub use digest::PlanStep;
@@ -74,11 +66,9 @@ pub use index_probes::{IndexProbe, ProbedRange};
 pub use key_ranges::{BytesRange, KeyBuilder, handle_behind, has_unsigned_handle};
 pub use lock_mode::{LockMode, LockWait};
 pub use node::*;
-pub use optimizer_switch::{Optimization, OptimizerSwitches};
 pub use partition_pruning::{PartitionedScan, ids_of, named_partitions};
 pub use privilege::{Privilege, PrivilegeChecker, PrivilegeExtent};
 pub use pushdown::{AggregatePushdown, Pushdown, Reduction, RowKeyBuilder};
-pub use safety_limits::{SafetyLimits, work};
 pub use scan_decoders::{EntryReader, ScanDecoders};
 pub use selectivity::part_within;
 pub use statement::{PlannedStatement, PlannedStatementKind, UsedVariables, WildcardExpansion};

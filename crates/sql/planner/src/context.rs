@@ -1,6 +1,7 @@
 //! The planner's interface to the session: tables, privileges, variables and the current database. No call
 //! blocks, and the results do not change while a statement is being planned.
 
+use crate::optimizer_switch::{Optimization, OptimizerSwitches};
 use std::cell::RefCell;
 use std::sync::Arc;
 
@@ -8,8 +9,8 @@ use ilmenite_catalog::{IndexInfo, RoutineInfo, RoutineKind};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{BuildOptions, EvalContext, ParameterTypes, UserVariable};
 use ilmenite_plan::{
-    LockMode, Optimization, OptimizerSwitches, Privilege, PrivilegeChecker, PrivilegeExtent, ProbedRange,
-    ResolvedTable, UsedVariables, VirtualTable, WildcardExpansion,
+    LockMode, Privilege, PrivilegeChecker, PrivilegeExtent, ProbedRange, ResolvedTable, UsedVariables,
+    VirtualTable, WildcardExpansion,
 };
 use ilmenite_store::Timestamp;
 use ilmenite_types::FieldType;

@@ -10,7 +10,8 @@
 //! 2. `rewrite` applies a fixed list of rewrites to that plan, such as predicate pushdown and subquery unnesting.
 //! 3. `physical` selects access paths, the join order and join methods by cost.
 //!
-//! `condition` analyzes predicates for all stages.
+//! `condition` analyzes predicates for all stages, `optimizer_switch` disables optimizations, and `safety_limits`
+//! enforces `sql_safe_updates` and `max_join_size` on the finished plan.
 //!
 //! # Row layout
 //!
@@ -26,14 +27,18 @@ mod binder;
 mod condition;
 mod context;
 mod logical;
+mod optimizer_switch;
 mod physical;
 mod rewrite;
+mod safety_limits;
 mod statement;
 
 pub use binder::block_scope::type_of_value;
 pub use binder::view::{is_updatable, view_options};
 pub use context::{PlanContext, PlanEnv, PlanMode};
 pub use logical::source::same_name;
+pub use optimizer_switch::OptimizerSwitches;
 pub use physical::plan_cost::plan_cost;
 pub use rewrite::rewrite_names;
+pub use safety_limits::SafetyLimits;
 pub use statement::{plan, plan_expression, plan_load};

@@ -8,6 +8,7 @@
 mod access;
 mod candidates;
 mod cardinality;
+mod cost;
 mod generated_column_substitution;
 mod join;
 mod multi_valued_index;

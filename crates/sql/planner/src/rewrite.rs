@@ -19,7 +19,6 @@ pub(crate) mod subquery_unnesting;
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op};
-use ilmenite_plan::Optimization;
 use ilmenite_types::FieldType;
 
 use crate::context::PlanEnv;
@@ -27,6 +26,7 @@ use crate::logical::LogicalPlan;
 use crate::logical::query::{BoundSelect, LogicalBody, LogicalQuery};
 use crate::logical::source::SourceKind;
 use crate::logical::traversal::Reach;
+use crate::optimizer_switch::Optimization;
 use outer_join_simplification::simplify_outer_joins;
 
 struct Rewrite {

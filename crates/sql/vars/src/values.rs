@@ -12,7 +12,7 @@ use arc_swap::ArcSwap;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::SqlMode;
 use ilmenite_parser::Completion;
-use ilmenite_plan::{OptimizerSwitches, SafetyLimits};
+use ilmenite_planner::{OptimizerSwitches, SafetyLimits};
 use ilmenite_types::{Charset, Collation, offset_seconds, time_zone};
 use jiff::tz::TimeZone;
 

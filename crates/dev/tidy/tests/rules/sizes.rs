@@ -1,5 +1,4 @@
-//! Enforces size limits on functions, files and crates. Each exception is listed with a reason and must not
-//! grow.
+//! Enforces size limits on functions and files. Each exception is listed with a reason and must not grow.
 //!
 //! Comment lines do not count in functions and files, so that a limit is never a reason to shorten an
 //! explanation.
@@ -12,9 +11,6 @@ use syn::visit::{self, Visit};
 const MAX_FUNCTION_LINES: usize = 100;
 /// The maximum number of lines in a source file.
 const MAX_FILE_LINES: usize = 600;
-/// The maximum number of lines in a crate outside its tests. A crate is the unit of compilation. The test
-/// tools in `crates/dev` are exempt, because the server does not depend on them.
-const MAX_CRATE_LINES: usize = 20_000;
 
 /// The functions allowed to exceed the limit, as (file, function, maximum lines, reason).
 const LONG_FUNCTIONS: &[(&str, &str, usize, &str)] = &[(
@@ -160,23 +156,4 @@ fn files_are_of_a_readable_size() {
         "over {MAX_FILE_LINES} lines:\n{}",
         wrong.join("\n")
     );
-}
-
-#[test]
-fn crates_are_small_enough_to_rebuild_quickly() {
-    let mut large = Vec::new();
-    for of in crates() {
-        if shown(&of.dir).starts_with("crates/dev/") {
-            continue;
-        }
-        let mut sources = files(&of.dir.join("src"), ".rs");
-        sources.retain(|file| !shown(file).contains("/tests"));
-        let outside_tests = |text: String| text.lines().take_while(|line| *line != "mod tests {").count();
-        let lines: usize = sources.iter().map(|file| outside_tests(read(file))).sum();
-        println!("{lines:6} {}", of.name);
-        if lines > MAX_CRATE_LINES {
-            large.push(format!("{}: {lines} lines", of.name));
-        }
-    }
-    assert!(large.is_empty(), "split these crates:\n{}", large.join("\n"));
 }

@@ -1,6 +1,6 @@
 //! Tests that each optimization reduces the number of rows read and that no optimization changes a result.
 
-use ilmenite_plan::OptimizerSwitches;
+use ilmenite_planner::OptimizerSwitches;
 use ilmenite_session::SessionContext;
 
 use super::{fails, numbers, ok, rows};

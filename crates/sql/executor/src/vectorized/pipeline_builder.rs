@@ -6,12 +6,11 @@ use ilmenite_base::lanes::{self, Lane};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::vectorized::Batch;
 use ilmenite_expr::{AggregateCall, Comparer, Expr};
-use ilmenite_plan::{
-    Aggregate, EvalRequirements, Join, JoinKind, JoinMethod, Node, NodeKind, Slot, vectorizable,
-};
+use ilmenite_plan::{Aggregate, EvalRequirements, Join, JoinKind, JoinMethod, Node, NodeKind, Slot};
 
 use super::adaptive_join;
 use super::column_pruning::NeededSlots;
+use super::eligibility;
 use super::groups::{Grouping, Groups};
 use super::join::{HashStep, JoinOutputSpec};
 use super::materialize::{all_of, keep};
@@ -41,7 +40,7 @@ fn pipeline<'f>(
     rt: &'f Runtime<'_>,
 ) -> BoxFuture<'f, Result<Pipeline>> {
     Box::pin(async move {
-        if !vectorizable::runs_in_columns(node) {
+        if !eligibility::runs_in_columns(node) {
             let (batches, memory) = rows_of(node, needed, &[], rt).await?;
             return Ok(Pipeline::of_kept(batches, Some(memory)));
         }
@@ -161,7 +160,7 @@ async fn rows_of(
     filters: &[RuntimeFilter],
     rt: &Runtime<'_>,
 ) -> Result<(Vec<Batch>, MemoryGuard)> {
-    if vectorizable::runs_in_columns(node) {
+    if eligibility::runs_in_columns(node) {
         return all_of(pipeline(node, needed, filters, rt).await?, u64::MAX, rt).await;
     }
     batches_of(build(node)?, rt).await

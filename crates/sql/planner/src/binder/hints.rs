@@ -5,11 +5,12 @@ use ilmenite_catalog::SchemaState;
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::sql::{IndexHint, IndexHintKind, IndexHintScope};
 use ilmenite_parser::{Hint, hints};
-use ilmenite_plan::{Optimization, ResolvedTable};
+use ilmenite_plan::ResolvedTable;
 
 use super::Binder;
 use crate::logical::hints::{IndexHints, JoinHints};
 use crate::logical::source::same_name;
+use crate::optimizer_switch::Optimization;
 
 impl Binder<'_> {
     /// Applies the optimizer hints of a block whose tables have been bound. Returns whether the tables must

@@ -20,8 +20,8 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op};
 use ilmenite_plan::expr_analysis::walk;
 use ilmenite_plan::{
-    AccessPath, Candidate, ColumnBound, EntryReader, FulltextScan, Optimization, PartitionedScan,
-    ProbedRange, ResolvedTable, ScanDecoders, ScanForecast, SearchDriver, Slot, TableScan, cost,
+    AccessPath, Candidate, ColumnBound, EntryReader, FulltextScan, PartitionedScan, ProbedRange,
+    ResolvedTable, ScanDecoders, ScanForecast, SearchDriver, Slot, TableScan,
 };
 use ilmenite_table::Partitioner;
 
@@ -31,6 +31,8 @@ use super::cardinality::SelectivityEstimator;
 use crate::condition::has_op;
 use crate::logical::block::QueryBlock;
 use crate::logical::source::Source;
+use crate::optimizer_switch::Optimization;
+use crate::physical::cost;
 use key::{AccessKey, KeyColumn, handle_slots, order_given};
 use key_bounds::KeyPredicateMatch;
 

@@ -8,7 +8,7 @@ use ilmenite_codec::RowDecoder;
 use ilmenite_codec::key::decode_record_handle;
 use ilmenite_expr::{CmpOp, Expr, Op};
 use ilmenite_plan::expr_analysis::{is_fixed, walk};
-use ilmenite_plan::{ColumnBound, Interval, ProbedRange, ResolvedTable, Slot, cost, part_within};
+use ilmenite_plan::{ColumnBound, Interval, ProbedRange, ResolvedTable, Slot, part_within};
 use ilmenite_stats::{ColumnStatistics, RetainedRow, TableStatistics};
 use ilmenite_table::{handle_layout, row_column};
 use ilmenite_types::Datum;
@@ -18,6 +18,7 @@ use crate::condition::is_volatile;
 use crate::condition::range_analysis::match_condition;
 use crate::context::PlanEnv;
 use crate::logical::source::Source;
+use crate::physical::cost;
 
 const SAMPLED_BRANCHES: usize = 16;
 /// The row sample is evaluated in this many interleaved parts, so that a common predicate needs only some.

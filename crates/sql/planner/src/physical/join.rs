@@ -23,7 +23,7 @@ pub(crate) mod unit;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op};
 use ilmenite_plan::expr_analysis::is_fixed;
-use ilmenite_plan::{JoinKind, Node, NodeKind, Optimization};
+use ilmenite_plan::{JoinKind, Node, NodeKind};
 use ilmenite_types::Datum;
 
 use super::Planner;
@@ -31,6 +31,7 @@ use super::access::WantedOrder;
 use super::node_builders::filter;
 use crate::condition::{equality, has_op, has_subquery, implied_by_or, is_stored_call, rejects_null};
 use crate::logical::join_tree::{FromTree, mask};
+use crate::optimizer_switch::Optimization;
 use crate::rewrite::outer_join_simplification::simplify_outer_joins;
 use unit::{FromPlan, JoinUnit, flatten};
 

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use ilmenite_expr::{Comparer, Expr};
-use ilmenite_plan::{
-    EarlyEnd, JoinMethod, Limit, Node, NodeKind, SortKey, TableScan, Union, cost, expr_text,
-};
+use ilmenite_plan::{EarlyEnd, JoinMethod, Limit, Node, NodeKind, SortKey, TableScan, Union, expr_text};
 use ilmenite_types::{FieldType, TypeCode};
 
 use crate::condition::same_expr;
+use crate::physical::cost;
 
 /// Adds a filter that passes only the rows that satisfy all `conditions`.
 pub(crate) fn filter(input: Node, conditions: Vec<Expr>) -> Node {

@@ -1,7 +1,8 @@
 //! Applies the cost model to a finished plan, for EXPLAIN. A plan does not retain the costs that were compared.
 
+use crate::physical::cost;
 use ilmenite_plan::traversal::each_input;
-use ilmenite_plan::{JoinMethod, Node, NodeKind, SubqueryPlan, cost};
+use ilmenite_plan::{JoinMethod, Node, NodeKind, SubqueryPlan};
 
 /// Returns the cost of one execution of an operator and its inputs, where scanning one row costs 1. It excludes
 /// the subqueries in expressions and the materialization of CTEs.

@@ -16,7 +16,7 @@ use ilmenite_error::Result;
 use ilmenite_expr::{Expr, Op, SubqueryUse};
 use ilmenite_plan::{
     CorrelationKey, DecorrelatedPlan, EvalRequirements, Node, NodeKind, QueryPlan, SubqueryPlan,
-    SubqueryResultMode, cost, work,
+    SubqueryResultMode,
 };
 
 use super::node_builders::{keep_digits, prefer_early_rows, project};
@@ -26,6 +26,8 @@ use super::{Nesting, Planner, SubqueryForms};
 use crate::condition::walk_mut;
 use crate::logical::query::{DecorrelatedQuery, LogicalQuery, Subquery};
 use crate::logical::source::SourceKind;
+use crate::physical::cost;
+use crate::safety_limits::work;
 use per_row::MAX_NESTED_ALTERNATIVES;
 
 /// The estimated number of processed rows above which an uncorrelated IN subquery may run for each outer row.

@@ -4,13 +4,14 @@
 use std::collections::BTreeMap;
 
 use ilmenite_error::Result;
-use ilmenite_plan::{EvalRequirements, Optimization};
+use ilmenite_plan::EvalRequirements;
 
 use crate::condition::{has_op, is_stored_call};
 use crate::context::PlanEnv;
 use crate::logical::query::{FlattenableQuery, LogicalBody, LogicalQuery};
 use crate::logical::traversal::Reach;
 use crate::logical::{LogicalPlan, SharedKind};
+use crate::optimizer_switch::Optimization;
 
 /// The number of copied query blocks within a view above which the view itself is not copied. Otherwise views that
 /// each read the previous one twice would grow exponentially.

@@ -501,7 +501,7 @@ impl PrivilegeChecker for PlanView<'_> {
 }
 
 impl PlanContext for PlanView<'_> {
-    fn switches(&self) -> ilmenite_plan::OptimizerSwitches {
+    fn switches(&self) -> ilmenite_planner::OptimizerSwitches {
         self.ctx.vars.switches
     }
 

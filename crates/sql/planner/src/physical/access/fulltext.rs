@@ -5,10 +5,11 @@
 //! path but the lookup of a single row, which also returns the rows by relevance if nothing orders them.
 
 use ilmenite_expr::Expr;
-use ilmenite_plan::{AccessPath, Candidate, FulltextSearch, SearchDriver, Slot, cost};
+use ilmenite_plan::{AccessPath, Candidate, FulltextSearch, SearchDriver, Slot};
 
 use super::{AccessPathSelector, CostedAccessPath};
 use crate::condition::relevance::{may_require_match, requires_match, sole_relevance};
+use crate::physical::cost;
 
 /// Returns the pseudo column position that stands for the relevance in `slot` in a `WantedOrder`.
 pub(crate) fn relevance_position(slot: Slot) -> usize {

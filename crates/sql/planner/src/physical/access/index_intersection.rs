@@ -3,10 +3,11 @@
 //! executor is free to skip the intersection.
 
 use ilmenite_error::Result;
-use ilmenite_plan::{AccessPath, ResolvedTable, ScanDecoders, TableScan, cost};
+use ilmenite_plan::{AccessPath, ResolvedTable, ScanDecoders, TableScan};
 
 use super::key::AccessKey;
 use super::{AccessPathSelector, CostedAccessPath};
+use crate::physical::cost;
 
 /// The maximum number of indexes that are intersected with the driving index.
 const MAX_INDEXES: usize = 3;

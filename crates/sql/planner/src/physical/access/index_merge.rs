@@ -4,11 +4,12 @@
 
 use ilmenite_error::Result;
 use ilmenite_expr::{Expr, Op};
-use ilmenite_plan::{Optimization, cost};
 
 use super::{AccessRequest, CostedAccessPath};
 use crate::condition::{all_of, borrowed_branches, branches_of};
+use crate::optimizer_switch::Optimization;
 use crate::physical::Planner;
+use crate::physical::cost;
 
 /// The maximum number of branches in an OR, and the maximum number of ORs, that are considered for index
 /// merge. They bound planning work, because each branch gets a copy of all other predicates.

@@ -1,11 +1,10 @@
 //! The keys by which a table can be read, and the sort orders that they provide.
 
 use ilmenite_catalog::{IndexInfo, TableInfo};
-use ilmenite_plan::{
-    AccessPath, ColumnBound, Optimization, Slot, TableScan, handle_behind, has_unsigned_handle,
-};
+use ilmenite_plan::{AccessPath, ColumnBound, Slot, TableScan, handle_behind, has_unsigned_handle};
 
 use crate::logical::source::Source;
+use crate::optimizer_switch::Optimization;
 use crate::physical::Planner;
 
 /// A key by which a table can be read: either the clustered key or a secondary index.

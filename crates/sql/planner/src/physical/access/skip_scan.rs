@@ -7,15 +7,15 @@ use ilmenite_catalog::{ColumnId, IndexInfo, TableInfo};
 use ilmenite_error::Result;
 use ilmenite_expr::{AggregateKind, Expr, Op};
 use ilmenite_plan::expr_analysis::is_fixed;
-use ilmenite_plan::{
-    AccessPath, ColumnBound, EvalRequirements, Interval, Node, NodeKind, Optimization, SkipScanSpec, cost,
-};
+use ilmenite_plan::{AccessPath, ColumnBound, EvalRequirements, Interval, Node, NodeKind, SkipScanSpec};
 
 use super::AccessRequest;
 use super::key::AccessKey;
 use crate::condition::keeps_groups;
 use crate::condition::range_analysis::match_condition;
+use crate::optimizer_switch::Optimization;
 use crate::physical::Planner;
+use crate::physical::cost;
 use crate::physical::node_builders::one_after_another;
 
 /// The grouping of a query that qualifies for a loose index scan. Columns are identified by their positions

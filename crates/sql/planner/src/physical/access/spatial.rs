@@ -3,9 +3,10 @@
 use ilmenite_catalog::IndexInfo;
 use ilmenite_error::Error;
 use ilmenite_expr::{Expr, SpatialSearch};
-use ilmenite_plan::{ColumnBound, Interval, Optimization};
+use ilmenite_plan::{ColumnBound, Interval};
 
 use super::{AccessPathSelector, KeyPredicateMatch};
+use crate::optimizer_switch::Optimization;
 
 impl AccessPathSelector<'_> {
     /// As in MySQL, the column must have an SRID attribute. Rows of other systems would otherwise be skipped,

@@ -10,7 +10,7 @@
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Expr, Op};
 use ilmenite_plan::expr_analysis::is_fixed;
-use ilmenite_plan::{ColumnBound, Node, ResolvedTable, Slot, cost, work};
+use ilmenite_plan::{ColumnBound, Node, ResolvedTable, Slot};
 use ilmenite_types::{FieldType, TypeCode};
 
 use super::unit::JoinUnit;
@@ -20,7 +20,9 @@ use crate::logical::keys::base_keys;
 use crate::logical::source::SourceKind;
 use crate::physical::Planner;
 use crate::physical::access::AccessRequest;
+use crate::physical::cost;
 use crate::physical::unique_keys::values_of_key;
+use crate::safety_limits::work;
 
 /// The largest estimate. Nested joins multiply their estimates, and infinite costs cannot be compared.
 const MAX_ESTIMATE: f64 = 1e100;

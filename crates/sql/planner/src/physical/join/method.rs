@@ -3,8 +3,7 @@
 
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Comparer, Expr, Op};
-use ilmenite_plan::cost::{hashed, looked_up, paired};
-use ilmenite_plan::{Candidate, Join, JoinKind, JoinMethod, Node, NodeKind, cost};
+use ilmenite_plan::{Candidate, Join, JoinKind, JoinMethod, Node, NodeKind};
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use super::graph::{JoinInputEstimate, classes};
@@ -13,6 +12,7 @@ use crate::condition::{equality, sides_of};
 use crate::logical::join_tree::FromTree;
 use crate::physical::Planner;
 use crate::physical::candidates::best_of;
+use crate::physical::cost::{self, hashed, looked_up, paired};
 
 /// The description of a join whose left input is planned and whose method is still to be chosen.
 pub(crate) struct PendingJoin {

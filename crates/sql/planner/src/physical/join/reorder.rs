@@ -12,8 +12,7 @@ use std::collections::BTreeMap;
 use ahash::AHashMap;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
-use ilmenite_plan::cost::{JOINED_ROW, hashed, kept, looked_up, paired};
-use ilmenite_plan::{Candidate, JoinKind, Node, cost};
+use ilmenite_plan::{Candidate, JoinKind, Node};
 
 use super::graph::{JoinGraph, JoinInputEstimate, classes};
 use super::method::PendingJoin;
@@ -22,6 +21,7 @@ use crate::logical::join_tree::FromTree;
 use crate::physical::Planner;
 use crate::physical::access::WantedOrder;
 use crate::physical::candidates::best_of;
+use crate::physical::cost::{self, JOINED_ROW, hashed, kept, looked_up, paired};
 use crate::physical::node_builders::prefer_early_rows;
 use crate::physical::subquery::per_row::PerRowSubplan;
 use limit_aware::DrivingTable;

@@ -1,7 +1,8 @@
 //! Reorders consecutive semi-joins and anti-joins. They only remove rows, so any order gives the same result,
 //! and the join with the lowest cost per removed row should run first.
 
-use ilmenite_plan::{JoinKind, JoinMethod, Node, NodeKind, cost};
+use crate::physical::cost;
+use ilmenite_plan::{JoinKind, JoinMethod, Node, NodeKind};
 
 /// The factor by which a new order of semi-joins must be cheaper than the order in which they are written.
 /// The margin is needed because the selectivities are rough guesses.

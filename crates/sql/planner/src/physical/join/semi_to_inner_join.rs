@@ -3,13 +3,15 @@
 
 use ilmenite_error::Result;
 use ilmenite_expr::{Comparer, Expr, Op};
-use ilmenite_plan::{Node, NodeKind, cost, work};
+use ilmenite_plan::{Node, NodeKind};
 
 use super::unit::{FromPlan, JoinUnit, flatten};
 use crate::condition::{equality, is_compared_as_itself};
 use crate::logical::join_tree::FromTree;
 use crate::physical::Planner;
+use crate::physical::cost;
 use crate::physical::node_builders::project;
+use crate::safety_limits::work;
 
 impl Planner<'_> {
     /// Converts the right side of a semi-join to a deduplicated input of an inner join. Returns `None` unless

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{CmpOp, Expr, Op};
 use ilmenite_plan::expr_analysis::is_fixed;
-use ilmenite_plan::{DerivedScan, Node, NodeKind, Slot, VirtualScan, VirtualTable, cost};
+use ilmenite_plan::{DerivedScan, Node, NodeKind, Slot, VirtualScan, VirtualTable};
 
 use super::index_join::index_merge;
 use super::unit::FromPlan;
 use crate::logical::source::SourceKind;
 use crate::physical::Planner;
 use crate::physical::access::{AccessRequest, CostedAccessPath, WantedOrder};
+use crate::physical::cost;
 
 impl Planner<'_> {
     pub(super) fn plan_source(

@@ -5,11 +5,10 @@
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{AggregateCall, Expr, Op};
 use ilmenite_plan::expr_analysis::walk;
-use ilmenite_plan::{
-    Aggregate, EvalRequirements, Join, JoinMethod, Node, NodeKind, Optimization, Slot, expr_text,
-};
+use ilmenite_plan::{Aggregate, EvalRequirements, Join, JoinMethod, Node, NodeKind, Slot, expr_text};
 use ilmenite_types::{FieldType, TypeCode};
 
+use crate::optimizer_switch::Optimization;
 use crate::physical::Planner;
 use crate::physical::node_builders::project;
 

@@ -3,13 +3,15 @@
 
 use ilmenite_error::Result;
 use ilmenite_expr::{AggregateCall, AggregateKind, Expr, Op, WindowCall};
-use ilmenite_plan::{EvalRequirements, Limit, Node, NodeKind, Optimization, SortKey, cost};
+use ilmenite_plan::{EvalRequirements, Limit, Node, NodeKind, SortKey};
 use ilmenite_types::{FieldType, TypeCode};
 
 use crate::logical::join_tree::FromTree;
 use crate::logical::query::BoundSelect;
+use crate::optimizer_switch::Optimization;
 use crate::physical::Planner;
 use crate::physical::access::{AccessRequest, relevance_position};
+use crate::physical::cost;
 use crate::physical::join::unit::FromPlan;
 use crate::physical::node_builders::{filter, limited, one_after_another, prefer_early_rows, sort_key};
 

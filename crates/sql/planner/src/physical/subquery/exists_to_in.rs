@@ -8,15 +8,16 @@ use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Comparer, Expr, Op, SubqueryId, SubqueryUse};
 use ilmenite_plan::expr_analysis::walk;
 use ilmenite_plan::traversal::visit;
-use ilmenite_plan::{
-    JoinMethod, Node, NodeKind, Optimization, QueryPlan, SubqueryPlan, SubqueryResultMode, cost, work,
-};
+use ilmenite_plan::{JoinMethod, Node, NodeKind, QueryPlan, SubqueryPlan, SubqueryResultMode};
 
 use crate::condition::{has_subquery, is_compared_as_itself, is_quiet_step, is_text_of_rows};
 use crate::logical::join_tree::FromTree;
+use crate::optimizer_switch::Optimization;
 use crate::physical::Planner;
 use crate::physical::access::AccessRequest;
+use crate::physical::cost;
 use crate::physical::node_builders::project;
+use crate::safety_limits::work;
 
 /// The maximum estimated number of rows that the subquery may process. The IN form holds the subquery's
 /// values in memory, which per-row execution does not need.

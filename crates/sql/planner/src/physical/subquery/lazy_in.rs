@@ -4,14 +4,14 @@
 
 use ilmenite_error::Result;
 use ilmenite_expr::{Expr, Op, SubqueryId, SubqueryUse};
-use ilmenite_plan::{
-    CorrelationKey, Node, NodeKind, Optimization, QueryPlan, SubqueryPlan, SubqueryResultMode, cost,
-};
+use ilmenite_plan::{CorrelationKey, Node, NodeKind, QueryPlan, SubqueryPlan, SubqueryResultMode};
 
 use crate::condition::has_subquery;
 use crate::logical::source::SourceKind;
+use crate::optimizer_switch::Optimization;
 use crate::physical::Planner;
 use crate::physical::access::AccessRequest;
+use crate::physical::cost;
 
 impl Planner<'_> {
     /// Switches IN subqueries to lazy evaluation where that is cheaper. `conditions` must be WHERE conjuncts,

@@ -3,12 +3,13 @@
 
 use ilmenite_error::Result;
 use ilmenite_expr::{Expr, Op};
-use ilmenite_plan::{cost, work};
 
 use crate::logical::join_tree::FromTree;
 use crate::physical::Planner;
 use crate::physical::access::AccessRequest;
+use crate::physical::cost;
 use crate::rewrite::subquery_unnesting::{equivalent_join, join_subquery};
+use crate::safety_limits::work;
 
 impl Planner<'_> {
     /// Moves such predicates from `conditions`, which must be WHERE conjuncts, into `tree`.

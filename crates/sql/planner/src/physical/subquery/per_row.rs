@@ -3,12 +3,14 @@
 
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Expr, Op, SubqueryId, SubqueryUse};
-use ilmenite_plan::{Optimization, SubqueryPlan, SubqueryResultMode, cost, work};
+use ilmenite_plan::{SubqueryPlan, SubqueryResultMode};
 use ilmenite_types::{FieldType, TypeCode};
 
 use crate::condition::{equality, has_subquery, is_compared_as_itself, is_volatile};
 use crate::logical::join_tree::FromTree;
 use crate::logical::query::LogicalQuery;
+use crate::optimizer_switch::Optimization;
+use crate::physical::cost;
 use crate::physical::join::graph::JoinGraph;
 use crate::physical::join::method::PendingJoin;
 use crate::physical::join::source::forget_others;
@@ -16,6 +18,7 @@ use crate::physical::join::unit::JoinUnit;
 use crate::physical::query::{into_nested_plan, plan_query};
 use crate::physical::{Nesting, Planner};
 use crate::rewrite::specialize;
+use crate::safety_limits::work;
 
 /// The factor by which per-row execution must be estimated to be cheaper than running the whole query. The
 /// margin protects against underestimated outer row counts.

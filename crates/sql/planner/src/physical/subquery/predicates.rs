@@ -3,14 +3,16 @@
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op, SubqueryUse};
-use ilmenite_plan::{EvalRequirements, Node, NodeKind, SemiJoin, SubqueryPlan, cost, work};
+use ilmenite_plan::{EvalRequirements, Node, NodeKind, SemiJoin, SubqueryPlan};
 
 use crate::condition::has_subquery;
 use crate::logical::join_tree::FromTree;
 use crate::physical::Planner;
 use crate::physical::access::AccessRequest;
+use crate::physical::cost;
 use crate::physical::join::unit::JoinUnit;
 use crate::physical::node_builders::filter;
+use crate::safety_limits::work;
 
 impl Planner<'_> {
     /// Returns whether the predicate is expensive enough to defer until the row count has been reduced. An

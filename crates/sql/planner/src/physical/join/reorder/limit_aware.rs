@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use ahash::AHashMap;
 use ilmenite_error::Result;
-use ilmenite_plan::cost;
 
 use super::{ALL_WAYS, JoinOrderSearch, JoinSearchResult, JoinSubplan, ReorderInput};
 use crate::physical::access::{AccessRequest, WantedOrder};
+use crate::physical::cost;
 use crate::physical::join::unit::JoinUnit;
 
 /// A table that yields at most one row can be joined before the table that provides the ORDER BY order,

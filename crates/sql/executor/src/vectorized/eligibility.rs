@@ -1,8 +1,7 @@
 //! Decides which plan fragments are eligible for vectorized execution.
 
 use ilmenite_expr::Expr;
-
-use crate::{AccessPath, JoinMethod, Node, NodeKind, TableScan};
+use ilmenite_plan::{AccessPath, JoinMethod, Node, NodeKind, TableScan};
 
 /// The approximate cost of one key lookup, expressed as the number of rows that a sequential scan reads in
 /// the same time.
@@ -13,7 +12,7 @@ const FEW_ROWS: f64 = 50_000.0;
 
 /// Returns the largest estimated number of rows that the fragment reads from any one table. Returns `None` if
 /// the fragment cannot be vectorized or its root operator would not benefit.
-pub fn rows_read(node: &Node) -> Option<f64> {
+pub(super) fn rows_read(node: &Node) -> Option<f64> {
     // A scan without a filter gains nothing from vectorization when it is the whole fragment.
     let worth_it = match &node.kind {
         NodeKind::Table(scan) => !scan.filter.is_empty(),
@@ -24,7 +23,7 @@ pub fn rows_read(node: &Node) -> Option<f64> {
 }
 
 /// Returns the fragment's table scan, if that scan is its only input.
-pub fn only_scan(node: &Node) -> Option<&TableScan> {
+pub(super) fn only_scan(node: &Node) -> Option<&TableScan> {
     match &node.kind {
         NodeKind::Table(scan) => Some(scan),
         NodeKind::Filter { input, .. } | NodeKind::Project { input, .. } | NodeKind::Cut { input, .. } => {
@@ -35,7 +34,7 @@ pub fn only_scan(node: &Node) -> Option<&TableScan> {
     }
 }
 
-pub fn runs_in_columns(node: &Node) -> bool {
+pub(super) fn runs_in_columns(node: &Node) -> bool {
     rows_of(node).is_some()
 }
 
@@ -79,7 +78,7 @@ fn rows_of(node: &Node) -> Option<f64> {
 
 /// Returns the cost of reading `rows` rows through the scan's access path, in units of one sequentially
 /// scanned row.
-pub fn cost_rows(scan: &TableScan, rows: f64) -> f64 {
+pub(super) fn cost_rows(scan: &TableScan, rows: f64) -> f64 {
     match scan.path {
         AccessPath::Index { covering: false, .. } => LOOKUP_ROWS * rows,
         _ => rows,

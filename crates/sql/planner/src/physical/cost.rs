@@ -3,24 +3,23 @@
 
 use ilmenite_catalog::{ColumnInfo, TableInfo};
 use ilmenite_expr::{EvalContext, Expr, Op};
+use ilmenite_plan::expr_analysis::{is_fixed, walk};
+use ilmenite_plan::{AccessPath, ColumnBound, Interval};
 use ilmenite_types::TypeCode;
-
-use crate::expr_analysis::{is_fixed, walk};
-use crate::{AccessPath, ColumnBound, Interval};
 
 /// The table-level statistics that the cost model uses.
 #[derive(Debug, Clone, Copy)]
-pub struct TableStats {
+pub(crate) struct TableStats {
     pub rows: f64,
 }
 
 /// The default selectivities of predicates on columns without statistics.
 const EQUAL: f64 = 1.0 / VALUES;
-pub const VALUES: f64 = 1000.0;
+pub(crate) const VALUES: f64 = 1000.0;
 const FURTHER_EQUAL: f64 = 0.1;
 const ONE_SIDED: f64 = 1.0 / 3.0;
 const TWO_SIDED: f64 = 1.0 / 40.0;
-pub const OTHER: f64 = 0.8;
+pub(crate) const OTHER: f64 = 0.8;
 
 /// The costs of scanning one row, scanning one index entry, and fetching one row by its key.
 const SCAN_ROW: f64 = 1.0;
@@ -31,16 +30,16 @@ const FETCH_ROW: f64 = 3.0;
 const BULK_FETCH_ROW: f64 = 12.0;
 const BULK_ROWS: f64 = 5_000.0;
 /// The cost of seeking to the start of a key range.
-pub const SEEK: f64 = 5.0;
-pub const SORT_ROW: f64 = 0.3;
+pub(crate) const SEEK: f64 = 5.0;
+pub(crate) const SORT_ROW: f64 = 0.3;
 /// The costs of inserting a row into a hash table, probing the hash table, producing a joined row, and
 /// comparing one pair of rows.
 const HASH_ROW: f64 = 1.0;
-pub const HASH_PROBE: f64 = 0.5;
-pub const JOINED_ROW: f64 = 0.2;
+pub(crate) const HASH_PROBE: f64 = 0.5;
+pub(crate) const JOINED_ROW: f64 = 0.2;
 const PAIR: f64 = 0.3;
 /// The fixed overhead of one subquery execution, excluding the rows that it reads.
-pub const RUN: f64 = 40.0;
+pub(crate) const RUN: f64 = 40.0;
 /// The cost of a row read by an index join lookup, as a multiple of the cost of the same row read in a large
 /// batch.
 const LOOK_UP: f64 = 1.5;
@@ -52,14 +51,14 @@ const LOCK_ROW: f64 = 4.0 * FETCH_ROW;
 const LOCK_TABLE: f64 = 100.0 * LOCK_ROW;
 
 /// Returns the cost of locking `rows` rows by `path`. `stops_early` is whether a LIMIT ends an ordered scan.
-pub fn of_locks(path: &AccessPath, rows: f64, stops_early: bool) -> f64 {
+pub(crate) fn of_locks(path: &AccessPath, rows: f64, stops_early: bool) -> f64 {
     let is_whole_table = path.bounds().is_empty() && !stops_early;
     rows * LOCK_ROW + if is_whole_table { LOCK_TABLE } else { 0.0 }
 }
 
 /// Returns the cost of reading `rows` rows by `path`. `left_by_index` is the selectivity of the filter that
 /// is evaluated on index entries.
-pub fn of_path(path: &AccessPath, rows: f64, left_by_index: f64) -> f64 {
+pub(crate) fn of_path(path: &AccessPath, rows: f64, left_by_index: f64) -> f64 {
     match path {
         AccessPath::Table { point: true, .. } => rows * FETCH_ROW,
         AccessPath::Table { .. } => SEEK + rows * SCAN_ROW,
@@ -73,7 +72,7 @@ pub fn of_path(path: &AccessPath, rows: f64, left_by_index: f64) -> f64 {
 ///
 /// A large table scan is vectorized, which speeds it up far more than it does fetches. That does not hold for
 /// long rows, whose bytes dominate both costs.
-pub fn of_bulk_fetch(path: &AccessPath, table: &TableInfo, fetched: f64) -> f64 {
+pub(crate) fn of_bulk_fetch(path: &AccessPath, table: &TableInfo, fetched: f64) -> f64 {
     use TypeCode::{Blob, Json, LongBlob, MediumBlob};
     let is_long = |column: &ColumnInfo| matches!(column.field_type.tp, Blob | MediumBlob | LongBlob | Json);
     let is_bulk = fetched > BULK_ROWS
@@ -87,44 +86,44 @@ pub fn of_bulk_fetch(path: &AccessPath, table: &TableInfo, fetched: f64) -> f64 
 
 /// Returns the net cost saved by an index intersection that scans `entries` entries of another index and
 /// reduces the number of row fetches from `fetched` to `left`.
-pub fn spared(entries: f64, fetched: f64, left: f64) -> f64 {
+pub(crate) fn spared(entries: f64, fetched: f64, left: f64) -> f64 {
     (fetched - left) * FETCH_ROW - SEEK - entries * (SCAN_ENTRY + HASH_PROBE) - fetched * JOINED_ROW
 }
 
 /// Returns the cost of sorting `rows` rows.
-pub fn sorted(rows: f64) -> f64 {
+pub(crate) fn sorted(rows: f64) -> f64 {
     rows.max(1.0) * rows.log2().max(1.0) * SORT_ROW
 }
 
 /// Returns the cost of a loose index scan that reads the first entry of each of `groups` groups.
-pub fn skipped(groups: f64) -> f64 {
+pub(crate) fn skipped(groups: f64) -> f64 {
     groups * 4.0 * SEEK
 }
 
 /// Returns the cost of buffering the right side of a join, which is paid before the first left row can be
 /// joined.
-pub fn kept(right_rows: f64) -> f64 {
+pub(crate) fn kept(right_rows: f64) -> f64 {
     right_rows * HASH_ROW
 }
 
 /// Returns the cost of a hash join that builds its hash table from the right side.
-pub fn hashed(left_rows: f64, right_rows: f64) -> f64 {
+pub(crate) fn hashed(left_rows: f64, right_rows: f64) -> f64 {
     right_rows * HASH_ROW + left_rows * HASH_PROBE
 }
 
 /// Returns the cost of a nested loop join that compares every left row with every right row.
-pub fn paired(left_rows: f64, right_rows: f64) -> f64 {
+pub(crate) fn paired(left_rows: f64, right_rows: f64) -> f64 {
     right_rows * HASH_ROW + left_rows * right_rows * PAIR
 }
 
 /// Returns the cost of an index join that performs one lookup of the given `cost` for each left row.
-pub fn looked_up(left_rows: f64, cost: f64) -> f64 {
+pub(crate) fn looked_up(left_rows: f64, cost: f64) -> f64 {
     left_rows * cost * LOOK_UP
 }
 
 /// Estimates the number of rows within `bounds` on the leading columns of a key, without column statistics.
 /// `values` returns a column's distinct value count if one was inferred from join predicates.
-pub fn rows_in(
+pub(crate) fn rows_in(
     stats: TableStats,
     bounds: &[ColumnBound],
     int_handle: bool,
@@ -159,7 +158,7 @@ pub fn rows_in(
 }
 
 /// Returns the default selectivity of a union of intervals.
-pub fn part_of(union: &[Interval]) -> f64 {
+pub(crate) fn part_of(union: &[Interval]) -> f64 {
     union.iter().map(part_of_one).sum::<f64>().min(1.0)
 }
 
@@ -210,7 +209,7 @@ fn number(expr: &Expr, ctx: &EvalContext) -> Option<f64> {
 }
 
 /// Returns the default selectivity of a conjunction of predicates, assuming that they are independent.
-pub fn selectivity<'e>(conditions: impl IntoIterator<Item = &'e Expr>) -> f64 {
+pub(crate) fn selectivity<'e>(conditions: impl IntoIterator<Item = &'e Expr>) -> f64 {
     conditions
         .into_iter()
         .map(|condition| match &condition.op {

@@ -4,7 +4,7 @@
 use std::fmt;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Optimization {
+pub(crate) enum Optimization {
     DerivedMerge,
     DerivedPushdown,
     HashJoin,
@@ -56,7 +56,7 @@ impl Default for OptimizerSwitches {
 }
 
 impl OptimizerSwitches {
-    pub fn has(self, optimization: Optimization) -> bool {
+    pub(crate) fn has(self, optimization: Optimization) -> bool {
         self.off & (1 << optimization as u16) == 0
     }
 

@@ -12,7 +12,7 @@ const HANDLE_BYTES: usize = 160;
 
 /// The document numbers of one search. An integer handle is its own number. Common handles are numbered in
 /// the order in which the search meets them.
-pub struct Documents {
+pub(crate) struct Documents {
     table: TableId,
     numbers: AHashMap<Bytes, DocumentId>,
     /// The common handles by number. The list is empty if the table has integer handles.
@@ -21,7 +21,7 @@ pub struct Documents {
 }
 
 impl Documents {
-    pub fn new(table: TableId) -> Documents {
+    pub(super) fn new(table: TableId) -> Documents {
         Documents {
             table,
             numbers: AHashMap::new(),
@@ -31,7 +31,7 @@ impl Documents {
     }
 
     /// Returns the number of a row, and assigns one if the row has none.
-    pub fn add(&mut self, handle: HandleRef<'_>) -> DocumentId {
+    pub(super) fn add(&mut self, handle: HandleRef<'_>) -> DocumentId {
         let encoded = match handle {
             HandleRef::Int(number) => return number,
             HandleRef::Common(encoded) => encoded,
@@ -46,7 +46,7 @@ impl Documents {
         number
     }
 
-    pub fn find(&self, handle: HandleRef<'_>) -> Option<DocumentId> {
+    pub(super) fn find(&self, handle: HandleRef<'_>) -> Option<DocumentId> {
         match handle {
             HandleRef::Int(number) => Some(number),
             HandleRef::Common(encoded) => self.numbers.get(encoded).copied(),
@@ -54,18 +54,18 @@ impl Documents {
     }
 
     /// Returns the handle for a number that `add` has returned.
-    pub fn handle(&self, number: DocumentId) -> HandleRef<'_> {
+    pub(crate) fn handle(&self, number: DocumentId) -> HandleRef<'_> {
         match self.handles.is_empty() {
             true => HandleRef::Int(number),
             false => HandleRef::Common(&self.handles[number as usize]),
         }
     }
 
-    pub fn record_key(&self, number: DocumentId) -> Bytes {
+    pub(crate) fn record_key(&self, number: DocumentId) -> Bytes {
         record_key(self.table, self.handle(number)).into()
     }
 
-    pub fn memory_bytes(&self) -> u64 {
+    pub(super) fn memory_bytes(&self) -> u64 {
         self.bytes as u64
     }
 }

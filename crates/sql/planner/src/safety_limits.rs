@@ -1,9 +1,8 @@
 //! Enforces `sql_safe_updates` and `max_join_size` by rejecting plans before they run.
 
 use ilmenite_error::{Error, Result};
-
-use crate::traversal::visit;
-use crate::{Node, NodeKind, PlannedStatement, PlannedStatementKind};
+use ilmenite_plan::traversal::visit;
+use ilmenite_plan::{Node, NodeKind, PlannedStatement, PlannedStatementKind};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SafetyLimits {
@@ -62,7 +61,7 @@ fn handled(node: &Node) -> f64 {
 }
 
 /// Returns the estimated total number of rows that all operators in the subtree process.
-pub fn work(node: &Node) -> f64 {
+pub(crate) fn work(node: &Node) -> f64 {
     let mut rows = 0.0;
     visit(node, &mut |node| rows += handled(node));
     rows
