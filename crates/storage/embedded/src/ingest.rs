@@ -29,6 +29,7 @@ use crate::staged::pending;
 use ilmenite_base::background;
 use ilmenite_fjall_internals::hidden_api;
 use ilmenite_fjall_internals::map_io;
+use ilmenite_fjall_internals::merges;
 use ilmenite_fjall_internals::sst_writer::SstWriter;
 use ilmenite_store::key_order::order;
 use ilmenite_store::{Error, Ingest, IngestSummary, KeyRange, KvBatch, Result, Timestamp};
@@ -37,11 +38,8 @@ use incremental_sync::IncrementalSstSync;
 /// The maximum number of batches queued for the writer thread, excluding the batch being written.
 const QUEUED_BATCHES: usize = 2;
 /// The polling interval and the maximum number of polls while waiting for small SSTs to be compacted.
-pub(crate) const MERGE_PAUSE: Duration = Duration::from_millis(20);
-pub(crate) const MERGE_PAUSES: usize = 500;
-/// The number of sorted runs in level 0 at which a pending ingest waits for compactions. fjall stalls writers
-/// at 20 runs.
-const MANY_RUNS: usize = 8;
+const MERGE_PAUSE: Duration = Duration::from_millis(20);
+const MERGE_PAUSES: usize = 500;
 
 enum Message {
     Batch(KvBatch),
@@ -146,14 +144,14 @@ impl EmbeddedIngest {
         }
     }
 
-    /// Waits for a limited time while the keyspace has many sorted runs in level 0. Each ingest flushes the
+    /// Waits for a limited time while the keyspace's compactions are behind. Each ingest flushes the
     /// keyspace's memtable, which adds an SST if there were concurrent writes, and fjall stalls writers when
     /// too many SSTs overlap.
     async fn wait_for_merges(&self, prefix: &[u8]) {
         let keyspaces = &self.core.keyspaces;
         let is_behind = || {
             let keyspace = keyspaces.lookup(prefix);
-            keyspace.is_some_and(|of| !of.is_shared() && hidden_api::level0_runs(&of.inner) >= MANY_RUNS)
+            keyspace.is_some_and(|of| !of.is_shared() && merges::is_behind(&of.inner))
         };
         let mut hurry = None;
         for _ in (0..MERGE_PAUSES).take_while(|_| is_behind()) {
@@ -316,7 +314,7 @@ impl EmbeddedIngest {
         let Some(writer) = self.writer.take() else {
             return Ok(self.summary);
         };
-        if self.is_pending {
+        if self.is_pending || self.encoded {
             self.wait_for_merges(&writer.prefix).await;
         }
         let (done, outcome) = oneshot::channel();

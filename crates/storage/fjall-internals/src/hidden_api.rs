@@ -73,11 +73,6 @@ pub fn level0_runs(keyspace: &Keyspace) -> usize {
     keyspace.tree.l0_run_count()
 }
 
-#[inline]
-pub fn level0_ssts(keyspace: &Keyspace) -> usize {
-    keyspace.l0_table_count()
-}
-
 /// Returns the id that the keyspace's next SST will get. Ids ascend.
 #[inline]
 pub fn next_sst_id(keyspace: &Keyspace) -> u64 {

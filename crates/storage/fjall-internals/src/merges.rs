@@ -17,6 +17,10 @@ pub(super) const WORKER_THRESHOLD: u8 = u8::MAX;
 const THRESHOLD: u8 = 4;
 /// The most SSTs that may wait in level 0 because an ingest has written them.
 const MAX_WAITING_SSTS: usize = WORKER_THRESHOLD as usize / 2;
+/// The numbers of sorted runs and of SSTs in level 0 at which ingests should wait for a merge. fjall stalls
+/// writers at 20 runs.
+const MANY_RUNS: usize = 2 * THRESHOLD as usize;
+const MANY_SSTS: usize = MAX_WAITING_SSTS * 3 / 2;
 
 /// The bounds on the size of the SSTs that a compaction writes. The upper bound is fjall's default.
 const MIN_SST_BYTES: u64 = 1 << 20;
@@ -65,6 +69,11 @@ fn sst_bytes(keyspace_bytes: u64, memtable_bytes: u64) -> u64 {
     let threshold = u64::from(THRESHOLD);
     let capacity = (2 * threshold * memtable_bytes).isqrt() * keyspace_bytes.isqrt();
     (capacity / threshold).clamp(MIN_SST_BYTES, MAX_SST_BYTES)
+}
+
+/// Returns whether ingests should wait for a merge of level 0. Such a merge is never premature, so `step` runs it.
+pub fn is_behind(keyspace: &Keyspace) -> bool {
+    keyspace.tree.l0_run_count() >= MANY_RUNS || keyspace.l0_table_count() >= MANY_SSTS
 }
 
 /// Returns whether level 0 is due for a merge only because a large ingest consists of many SSTs.

@@ -12,21 +12,16 @@ use crate::commit;
 use crate::core::Core;
 use crate::disk_space::WritePurpose;
 use crate::format;
-use crate::ingest::{EmbeddedIngest, MERGE_PAUSE, MERGE_PAUSES};
+use crate::ingest::EmbeddedIngest;
 use crate::key_gap::KeyGapCache;
-use crate::keyspaces::VersionedKeyspace;
 use crate::read;
 use crate::scan::EmbeddedScan;
-use ilmenite_fjall_internals::hidden_api;
 use ilmenite_store::{
     Check, Ingest, KeyRange, KvBatch, LockKind, Mutation, Result, Scan, ScanOptions, StagedWrites, Timestamp,
 };
 
 /// The approximate size of each batch passed to the ingest.
 const BATCH_BYTES: usize = 1 << 20;
-/// The number of level 0 SSTs in a keyspace at which a large transaction waits for compaction, for a limited
-/// time, before it stages more writes. fjall stalls all writers at 20.
-const MAX_SMALL_TABLES: usize = 10;
 
 /// The handle through which a large transaction stores writes before it commits, as returned by
 /// `Store::stage`.
@@ -70,15 +65,6 @@ impl EmbeddedStage {
         writing: &Arc<()>,
     ) -> Result<()> {
         let keyspaces = &self.core.keyspaces;
-        for _ in 0..MERGE_PAUSES {
-            if !keyspaces
-                .lookup(prefix)
-                .is_some_and(|keyspace| is_behind(&keyspace))
-            {
-                break;
-            }
-            tokio::time::sleep(MERGE_PAUSE).await;
-        }
         let range = KeyRange::prefix(prefix);
         let ingest = EmbeddedIngest::of_piece(self.core.clone(), range, ts, purpose, writing.clone())?;
         let mut ingest = Box::new(ingest);
@@ -100,10 +86,6 @@ impl EmbeddedStage {
         }
         Ok(())
     }
-}
-
-fn is_behind(keyspace: &VersionedKeyspace) -> bool {
-    !keyspace.is_shared() && hidden_api::level0_ssts(&keyspace.inner) >= MAX_SMALL_TABLES
 }
 
 #[boxed_async]

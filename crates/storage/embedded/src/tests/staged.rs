@@ -70,6 +70,32 @@ async fn staging_does_not_retain_the_input_buffer() {
 }
 
 #[tokio::test]
+async fn pieces_in_key_order_do_not_wait_for_a_merge_that_is_not_due() {
+    let dir = tempfile::tempdir().unwrap();
+    let s = open(&dir);
+    let keys = Vec::from_iter((10..40).map(|number| format!("pA{number}")));
+    let load = s.begin_timestamp().await.unwrap();
+    let rows = Vec::from_iter(keys.iter().map(|key| (key.as_str(), Some("old"))));
+    stage(&s, load, &rows).await.unwrap();
+    commit(&s, load).await;
+
+    // The pieces overlap the loaded rows, but not each other. A futile wait takes ten seconds for each piece.
+    let large = s.begin_timestamp().await.unwrap();
+    let mut staged = s.stage(large).unwrap();
+    let pieces = async {
+        for key in &keys {
+            let piece = vec![mutation(key, Some("new"), Check::Unchanged)];
+            staged.write(piece).await.unwrap();
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), pieces)
+        .await
+        .expect("the pieces are written without sleeping");
+    commit(&s, large).await;
+    assert_eq!(get_now(&s, "pA39").await.unwrap(), Some(b("new")));
+}
+
+#[tokio::test]
 async fn lock_on_a_staged_key_waits_for_the_transaction_to_end() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(&dir);
