@@ -34,8 +34,13 @@ pub const SHARDED_IDS: ClusterVersion = ClusterVersion {
 pub const SCRIPT_JOBS: ClusterVersion = SHARDED_IDS;
 pub const MARIADB_TYPES: ClusterVersion = SHARDED_IDS;
 
+pub const SAFE_DEFAULTS: ClusterVersion = ClusterVersion {
+    number: 8,
+    enables: "table expressions in a time zone other than UTC",
+};
+
 /// All versions at which this program runs, in order and without gaps.
-pub const VERSIONS: &[ClusterVersion] = &[OLDEST, SHARDED_IDS];
+pub const VERSIONS: &[ClusterVersion] = &[OLDEST, SHARDED_IDS, SAFE_DEFAULTS];
 
 /// Returns the number of the newest version that this program supports.
 pub fn newest() -> u32 {
