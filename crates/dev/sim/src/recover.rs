@@ -86,6 +86,7 @@ fn bring(sim: &Sim, name: &str, rng: &mut StdRng) -> DdlStatement {
         table: (!by_job).then_some(then),
         job: by_job.then_some(job),
         to: Some(TableName::new("test", name)),
+        with_outside_keys: true,
     }
 }
 

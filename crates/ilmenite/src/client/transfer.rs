@@ -65,6 +65,10 @@ pub(crate) struct RestoreArgs {
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
 
+    /// Restore foreign keys to tables outside the restore without validating them, even if those tables are missing
+    #[arg(long)]
+    no_foreign_key_checks: bool,
+
     #[command(flatten)]
     how: BackupOptionArgs,
 
@@ -93,9 +97,10 @@ struct TableSelectionArgs {
 
 #[derive(Debug, Clone, Args)]
 struct BackupOptionArgs {
-    /// Also include accounts, global variables and SQL plan bindings
-    #[arg(long)]
-    with_settings: bool,
+    /// Whether to include accounts, global variables and SQL plan bindings. By default, a backup of all databases
+    /// includes them, and a restore of all databases brings them back on a server without tables and accounts
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    with_settings: Option<bool>,
 
     /// Maximum transfer rate per node, in MB per second
     #[arg(long, value_name = "N")]
@@ -201,7 +206,7 @@ impl TableSelectionArgs {
 impl BackupOptionArgs {
     fn options(&self) -> String {
         let rate = self.mb_per_second.map(|n| format!("{n} MB/SECOND"));
-        clause("RATE_LIMIT =", rate) + &clause("WITH_SYS_TABLE =", self.with_settings.then_some("TRUE"))
+        clause("RATE_LIMIT =", rate) + &clause("WITH_SYS_TABLE =", self.with_settings)
     }
 }
 
@@ -252,7 +257,12 @@ pub(crate) async fn restore(args: RestoreArgs) -> Result<(), String> {
         clause("TO", to),
         quoted(&args.uri)
     );
-    let conn = args.server.connect(None).await?;
+    let mut conn = args.server.connect(None).await?;
+    if args.no_foreign_key_checks {
+        conn.query_drop("SET foreign_key_checks = 0")
+            .await
+            .map_err(text)?;
+    }
     print_backup(
         &run(
             &args.server,

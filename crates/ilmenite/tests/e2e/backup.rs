@@ -3,14 +3,14 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ilmenite_testkit::{by_tier, rounds, seed};
+use ilmenite_testkit::{by_tier, data_root, rounds, seed};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::support::cluster::Cluster;
-use crate::support::{Server, admin_check, binary, output, rows, run, wait_until, within};
+use crate::support::{Server, admin_check, binary, connect_as, output, rows, run, wait_until, within};
 
 /// Returns the number of accounts, which is a multiple of 5,000.
 fn account_count() -> i64 {
@@ -206,4 +206,40 @@ async fn backup_restore_export_and_import_subcommands_work() {
     let said = said_by(import).await;
     let all_rows = format!(": {} rows", account_count());
     assert!(said.contains(": job ") || said.contains(&all_rows), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn client_restores_accounts_on_a_new_server() {
+    let (old, new, directory) = (
+        Server::start().await,
+        Server::start().await,
+        tempfile::tempdir_in(data_root()).unwrap(),
+    );
+    let uri = format!("file://{}/all", directory.path().display());
+    run(
+        &mut old.connect().await,
+        "CREATE TABLE p (id INT PRIMARY KEY); CREATE TABLE c (id INT, FOREIGN KEY (id) REFERENCES p (id)); \
+         CREATE USER app; GRANT ALL ON *.* TO app WITH GRANT OPTION; SET GLOBAL time_zone = '+09:00'; \
+         ALTER USER CURRENT_USER() IDENTIFIED BY 'secret'",
+    )
+    .await;
+    let client = async |server: &Server, user: &str, args: &[&str]| {
+        let mut command = binary();
+        command
+            .args(args)
+            .args(["--user", user, "--port", &server.address().port().to_string()]);
+        output(command, 120).await
+    };
+    for (server, user, action) in [(&old, "app", "backup"), (&new, "root", "restore")] {
+        let (code, said) = client(server, user, &[action, &uri]).await;
+        assert!(code == Some(0) && !said.contains("warning"), "{said}");
+    }
+    let conn = &mut connect_as(&new, "app").await;
+    assert_eq!(rows(conn, "SELECT @@time_zone").await, [["+09:00"]]);
+    assert!(Conn::new(new.opts()).await.is_err(), "root has no password");
+
+    run(conn, "DROP TABLE test.c, test.p").await;
+    let child = ["restore", &uri, "--table", "test.c", "--no-foreign-key-checks"];
+    assert!(client(&new, "app", &child[..4]).await.1.contains("test.p"));
+    assert_eq!(client(&new, "app", &child).await.0, Some(0));
 }

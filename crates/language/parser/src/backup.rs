@@ -37,7 +37,7 @@ pub(crate) fn backup(c: &mut Cursor) -> Parse<Statement> {
         until: None,
         keep: None,
         checksum: true,
-        with_settings: false,
+        with_settings: None,
     };
     while !c.at_end() {
         option(c, &mut backup)?;
@@ -92,7 +92,7 @@ fn option(c: &mut Cursor, backup: &mut Backup) -> Parse<()> {
         "INCREMENTAL" => backup.former = Some(PointInTimeSpec::Newest),
         "KEEP" => backup.keep = Some(count(c)?),
         "CHECKSUM" => backup.checksum = switch(c)?,
-        "WITH_SYS_TABLE" => backup.with_settings = switch(c)?,
+        "WITH_SYS_TABLE" => backup.with_settings = Some(switch(c)?),
         _ if c.word("END") => backup.until = Some(PointInTimeSpec::Newest),
         _ => {
             c.expect_word("TIMESTAMP")?;

@@ -10,7 +10,9 @@ mod coexistence;
 mod column;
 mod column_defaults;
 mod column_diff;
+mod copies;
 mod create_table;
+mod database_names;
 mod exchange;
 mod expressions;
 mod foreign_key;
@@ -36,11 +38,12 @@ mod vector;
 pub use alter::{begin_alter, drop_step, finished_table, rollback_alter, rollback_step};
 pub use coexistence::{overwrites_new_values, repeats_dropped_key, with_replaced_objects};
 pub use column_diff::lossy_columns;
+pub use copies::{DatabaseObjects, default_sequences, detach_database, detach_table, rename_database};
 pub use create_table::{build_table, copy_table};
 pub use exchange::{begin_row_ids, check_exchange, end_exchange, have_same_layout};
 pub use foreign_key::{
     AllowedDifferences, check_equal_sizes, check_foreign_key_values, child_key_path, link_foreign_key,
-    referential_action_warnings, rename_constraints,
+    missing_parent, referential_action_warnings, rename_constraints,
 };
 use index::forbid_nulls;
 pub use index::recompute_key_flags;

@@ -112,6 +112,10 @@ pub enum DdlStatement {
         table: Option<TableName>,
         job: Option<JobId>,
         to: Option<TableName>,
+        /// Whether foreign keys to tables that the job does not recover return too. The reversal of a migration
+        /// file adds them in later statements, when all of their parent tables are back.
+        #[serde(default)]
+        with_outside_keys: bool,
     },
     /// Recovers the database most recently dropped under `name`, or by `job`, with its retained tables. The
     /// recovered database is named `to`.
@@ -119,6 +123,9 @@ pub enum DdlStatement {
         name: Name,
         job: Option<JobId>,
         to: Name,
+        /// See `RecoverTable`.
+        #[serde(default)]
+        with_outside_keys: bool,
     },
     AlterPartitions {
         table: TableName,
@@ -239,7 +246,7 @@ pub struct NewDatabase {
 pub struct AdoptTable {
     pub schema: Name,
     /// The complete definition. `auto_inc_id` is the next AUTO_INCREMENT value. An object without rows, such
-    /// as a view, gets its id from the job.
+    /// as a view, gets its id from the job. A foreign key without a `parent` is linked by name, and validated.
     pub table: TableInfo,
     /// The last row id allocated for a table, or the number of values consumed from a sequence.
     pub row_ids: u64,

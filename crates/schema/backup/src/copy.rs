@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 use ilmenite_base::{background, json_codec};
 use ilmenite_boxed_async::boxed_async;
+use ilmenite_catalog::MetaReader;
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_sort::{PlannedRange, RunMeta, RunSetWriter, TARGET_RUN_BYTES, WriterOptions, key_successor};
 use ilmenite_store::{EntryDigest, KeyRange, KvBatch, Timestamp};
@@ -383,8 +384,9 @@ impl CopyKind {
                 )));
             }
         }
+        let version = MetaReader::at(store, ts).cluster_version().await?;
         manifest
-            .write(&storage, meta.spec.former.is_some(), cancel)
+            .write(&storage, meta.spec.former.is_some(), version, cancel)
             .await?;
         // Delete the objects left by abandoned attempts of the backup's subtasks. This is safe only after the
         // manifest is written, because until then another attempt could write a manifest that refers to them.

@@ -1,6 +1,6 @@
 //! Maps the table ids in a backup to the new ids of the restored tables.
 
-use ilmenite_catalog::{ForeignKey, ForeignKeyTarget, TableId, TableInfo};
+use ilmenite_catalog::{ForeignKeyTarget, TableId, TableInfo};
 use serde::{Deserialize, Serialize};
 
 /// The mapping from old to new table and partition ids. It preserves the order of the ids, so sorted keys
@@ -45,9 +45,9 @@ impl TableIdMapping {
         self.first..self.first + self.old.len() as TableId
     }
 
-    /// Assigns new ids to the table, its partitions and its foreign key references. Returns the foreign
-    /// keys that were dropped because their parent table is not part of the restore.
-    pub fn renumber(&self, table: &mut TableInfo) -> Vec<ForeignKey> {
+    /// Assigns new ids to the table, its partitions and its foreign key references. A foreign key whose parent
+    /// table is not part of the restore is unlinked.
+    pub fn renumber(&self, table: &mut TableInfo) {
         table.id = self.of(table.id).unwrap_or(0);
         for one in table.partition.iter_mut().flat_map(|of| &mut of.definitions) {
             one.id = self.of(one.id).unwrap_or(0);
@@ -64,16 +64,10 @@ impl TableIdMapping {
                 ..at
             })
         };
-        let mut gone = Vec::new();
         let keys = &mut table.foreign_keys;
-        keys.own.retain_mut(|key| {
-            let Some(parent) = key.parent else { return true };
-            key.parent = moved(parent);
-            if key.parent.is_none() {
-                gone.push(key.clone());
-            }
-            key.parent.is_some()
-        });
+        for key in &mut keys.own {
+            key.parent = key.parent.and_then(moved);
+        }
         keys.referred_by
             .retain_mut(|referral| match moved(referral.child) {
                 Some(child) => {
@@ -82,7 +76,6 @@ impl TableIdMapping {
                 }
                 None => false,
             });
-        gone
     }
 }
 

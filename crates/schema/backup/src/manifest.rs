@@ -9,13 +9,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use ilmenite_catalog::{
-    DatabaseProgram, EventSchedule, EventStatus, MetaReader, SchemaId, SchemaInfo, Settings, TableInfo,
+    DatabaseProgram, EventSchedule, EventStatus, MetaReader, SchemaId, SchemaInfo, Settings,
     last_executions_at,
 };
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_sort::RunMeta;
+use ilmenite_store::cluster_version::{SAFE_DEFAULTS, SHARDED_IDS};
 use ilmenite_store::{StoreRef, Timestamp, Transaction, TxnMode};
-use ilmenite_types::{Collation, TypeCode};
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
@@ -29,14 +29,9 @@ const MANIFEST: &str = "backup.manifest";
 const FOLLOWING: &str = "manifests";
 /// The newest manifest format. Since version 2, a run may consist of several objects. Version 3 adds stored
 /// programs, FULLTEXT indexes, and geometry and vector columns.
-/// Version 4 adds the tables of [`has_newer_keys`], and version 5 AUTO_RANDOM.
-const FORMAT: u32 = 5;
-/// The format of a backup that has objects of version 4, but none of version 5.
-const NEWER_KEYS_FORMAT: u32 = 4;
-/// The format of a backup that has objects of version 3, but none of version 4.
-const PROGRAMS_FORMAT: u32 = 3;
-/// The format of a backup that has none of the objects of version 3, so that older releases can restore it.
-const PLAIN_FORMAT: u32 = 2;
+/// Version 4 adds the keys of catalog format 5, version 5 AUTO_RANDOM, and version 6 the time zones of table
+/// expressions.
+const FORMAT: u32 = 6;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Manifest {
@@ -46,7 +41,7 @@ pub struct Manifest {
     /// The sorted data files (runs) that hold all keys of the tables. They store complete keys, including the
     /// table prefix. The runs are in key order and do not overlap.
     pub runs: Vec<RunMeta>,
-    /// Accounts, global variables and plan bindings, if the backup was asked to include them.
+    /// Accounts, global variables and plan bindings, if the backup includes them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub settings: Vec<(Settings, Vec<(String, Bytes)>)>,
     /// The archive that continues this backup, if the binary log was being archived at the snapshot.
@@ -130,55 +125,13 @@ impl Manifest {
         self.runs.iter().map(|run| run.stored_bytes).sum()
     }
 
-    /// Returns the oldest format that can hold the backup. An older release would ignore the fields that it
-    /// does not know, so it must refuse a backup that needs them.
-    fn format(&self) -> u32 {
-        let is_mariadbs = |table: &TableInfo| {
-            let default = ilmenite_types::Collation::by_name(&table.collate);
-            table
-                .columns
-                .iter()
-                .map(|column| column.field_type.collation)
-                .chain(default)
-                .any(|collation| collation.is_mariadbs())
-        };
-        if self
-            .tables()
-            .any(|table| table.info.auto_random.is_set() || is_mariadbs(&table.info))
-        {
-            return FORMAT;
-        }
-        if self.tables().any(|table| has_newer_keys(&table.info)) {
-            return NEWER_KEYS_FORMAT;
-        }
-        let is_plain = |table: &TableInfo| {
-            table.triggers.is_empty()
-                && !table.indexes.iter().any(|index| index.is_fulltext())
-                && table
-                    .columns
-                    .iter()
-                    .all(|column| column.field_type.subtype.is_none())
-        };
-        let has_programs = self
-            .databases
-            .iter()
-            .any(|database| !database.programs.is_empty());
-        match !has_programs && self.tables().all(|table| is_plain(&table.info)) {
-            true => PLAIN_FORMAT,
-            false => PROGRAMS_FORMAT,
-        }
-    }
-
-    fn encode(&self) -> Result<Bytes> {
-        document::encode(self, self.format())
-    }
-
     /// Writes the manifest. `follows` is true for an incremental backup. Fails with `Exists` if a different
     /// backup conflicts with this one (see `is_taken`).
     pub(crate) async fn write(
         &self,
         storage: &ObjectStorage,
         follows: bool,
+        cluster_version: u32,
         cancel: &CancellationToken,
     ) -> Result<()> {
         let path = path_of(self.snapshot, follows);
@@ -190,7 +143,8 @@ impl Manifest {
                 .is_ok_and(|there| there.runs == self.runs && there.snapshot == self.snapshot);
             return is_own.then_some(()).ok_or(Error::Exists);
         }
-        Ok(storage.put(&path, self.encode()?, cancel).await?)
+        let encoded = document::encode(self, format_at(cluster_version))?;
+        Ok(storage.put(&path, encoded, cancel).await?)
     }
 
     /// Returns whether a conflicting manifest exists. A full backup conflicts with any manifest. An
@@ -333,22 +287,14 @@ fn path_of(snapshot: Timestamp, follows: bool) -> String {
     }
 }
 
-/// Returns whether a release before catalog format 5 could compute other keys for the table's rows. Any
-/// floating-point column counts, because it may hold a negative zero.
-fn has_newer_keys(table: &TableInfo) -> bool {
-    let mut types = table.columns.iter().map(|column| &column.field_type);
-    types.any(|ty| {
-        matches!(ty.tp, TypeCode::Float | TypeCode::Double) || ty.collation == Collation::LATIN1_BIN
-    }) || table
-        .indexes
-        .iter()
-        .any(|index| index.has_cells() || index.is_vector())
-        || (table.has_row_expressions() && table.literal_collation() != Collation::UTF8MB4_BIN)
-        || table
-            .foreign_keys
-            .own
-            .iter()
-            .any(|key| !key.parent_types.is_empty())
+/// Returns the format that the releases of a cluster version read, so that a backup remains usable after a pending
+/// upgrade is rolled back.
+fn format_at(cluster_version: u32) -> u32 {
+    match cluster_version {
+        version if version >= SAFE_DEFAULTS.number => FORMAT,
+        version if version >= SHARDED_IDS.number => 5,
+        _ => 4,
+    }
 }
 
 fn snapshot_in(path: &str) -> Option<Timestamp> {
@@ -383,12 +329,12 @@ mod tests {
             settings: Vec::new(),
             log_archive: None,
         };
-        let whole = manifest.encode().unwrap().to_vec();
+        let whole = document::encode(&manifest, FORMAT).unwrap().to_vec();
         assert_eq!(decode(&whole).unwrap(), manifest);
         for at in 0..whole.len() {
             let mut data = whole.clone();
             // The lowest bit of the version would turn it into another valid version.
-            data[at] ^= if at == BEGIN.len() { 4 } else { 1 };
+            data[at] ^= if at == BEGIN.len() { 8 } else { 1 };
             assert!(decode(&data).is_err(), "byte {at}");
             assert!(decode(&whole[..at]).is_err(), "cut at {at}");
         }
@@ -396,8 +342,8 @@ mod tests {
 
     #[test]
     fn newer_manifest_format_is_reported_with_its_version() {
-        let text = format!("{BEGIN}6 0000000000000000\n{{}}");
+        let text = format!("{BEGIN}7 0000000000000000\n{{}}");
         let error = decode(text.as_bytes()).unwrap_err();
-        assert!(matches!(error, Error::Newer { found: 6, known: 5 }), "{error}");
+        assert!(matches!(error, Error::Newer { found: 7, known: 6 }), "{error}");
     }
 }

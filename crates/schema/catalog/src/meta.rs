@@ -382,6 +382,11 @@ impl<'a> MetaReader<'a> {
         Ok(parse_decimal(self.get(&sequence_key(counter)).await?)? as u64)
     }
 
+    pub async fn cluster_version(&self) -> Result<u32> {
+        let raw = self.get(crate::keys::BOOTSTRAP).await?.unwrap_or_default();
+        Ok(ilmenite_store::format::Format::decode("the bootstrap row", &raw)?.version)
+    }
+
     /// Returns all table locks, keyed by table id.
     pub fn locks(&self) -> BoxFuture<'_, Result<BTreeMap<TableId, TableLock>>> {
         Box::pin(async move {

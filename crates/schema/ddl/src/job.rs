@@ -332,6 +332,10 @@ pub struct Job {
     /// The tables that the job dropped and that were retained for recovery.
     #[serde(rename = "kept_tables", default, skip_serializing_if = "Vec::is_empty")]
     pub retained_tables: Vec<TableId>,
+    /// The tables that the job brings back and whose foreign keys it validates, each with the database in which it
+    /// is hidden meanwhile.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) hidden_children: Vec<(SchemaId, TableId)>,
     /// The conflicts that made the build fail, such as duplicate values of a unique key, recorded for
     /// diagnosis.
     #[serde(default)]
@@ -456,6 +460,7 @@ impl Job {
             retried_by: None,
             next_auto_id: None,
             retained_tables: Vec::new(),
+            hidden_children: Vec::new(),
             conflicts: Vec::new(),
             parent: None,
             skipped_rows: Vec::new(),

@@ -72,6 +72,7 @@ impl Ddl {
             }),
             job: Some(id),
             to: None,
+            with_outside_keys: true,
         });
         Ok(recoveries.chain(undo.map(|plan| plan.statement)).collect())
     }

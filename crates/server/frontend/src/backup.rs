@@ -3,9 +3,11 @@
 //! The data is copied by a task of `ilmenite_backup`. This module resolves names, checks privileges and,
 //! after all data is restored, submits the schema change that makes the tables visible.
 
+mod dependencies;
 pub(crate) mod logs;
 mod programs;
 mod rename;
+mod settings;
 mod source;
 
 use std::collections::BTreeSet;
@@ -16,7 +18,7 @@ use ilmenite_backup::{
     BackupJobRequest, BackupOperation, BackupScope, BackupSpec, Backups, Error as BackupError, Manifest,
     TableBackup, TableIdMapping,
 };
-use ilmenite_catalog::{ForeignKey, Name, SchemaView, TableId};
+use ilmenite_catalog::{Name, SchemaView, TableId};
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_parser::{Backup, BackupSelection, PointInTimeSpec, TableName, Transfer};
@@ -97,15 +99,6 @@ pub(crate) async fn snapshot_of(
     }
 }
 
-/// Requires SUPER and CREATE USER if the backup includes settings, because settings contain password hashes
-/// and secret variable values.
-fn check_may_have_settings(ctx: &SessionContext, backup: &Backup) -> Result<()> {
-    let needed = [Privilege::Super, Privilege::CreateUser].into_iter();
-    needed
-        .filter(|_| backup.with_settings)
-        .try_for_each(|privilege| ctx.check(privilege, "", ""))
-}
-
 /// Converts the statement's object list to a `BackupScope`. Names are lowercased, and table names are
 /// qualified with their database.
 pub(crate) fn scope(ctx: &SessionContext, of: &BackupSelection) -> Result<BackupScope> {
@@ -177,10 +170,14 @@ async fn back_up(
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
     ctx.check(Privilege::BackupAdmin, "", "")?;
-    check_may_have_settings(ctx, backup)?;
-    let scope = scope(ctx, &backup.of)?;
+    let with_settings = settings::are_backed_up(ctx, backup)?;
+    let mut scope = scope(ctx, &backup.of)?;
     if backup.snapshot.is_none() {
-        check_there(&ctx.engine.catalog.view(), &scope)?;
+        let view = ctx.engine.catalog.view();
+        check_there(&view, &scope)?;
+        dependencies::add_sequences(&mut scope, |database, name| {
+            view.table(database, name).map(|table| &**table)
+        });
     }
     let storage = open_storage(
         ctx,
@@ -212,7 +209,7 @@ async fn back_up(
             former,
             keep: backup.keep,
             checksum: backup.checksum,
-            with_settings: backup.with_settings,
+            with_settings,
         };
         let task = wait_for(
             ctx,
@@ -227,9 +224,34 @@ async fn back_up(
                        archived to its destination; see SHOW BACKUP LOGS STATUS";
         ctx.warnings.push(WarningLevel::Warning, code::unknown, warning);
     }
+    warn_of_damaged_models(ctx, &manifest);
     summary(ctx, storage.redacted_uri(), &manifest, &task)?
         .send(sink)
         .await
+}
+
+fn warn(ctx: &mut SessionContext, message: String) {
+    ctx.warnings.push(WarningLevel::Warning, code::unknown, message);
+}
+
+/// Reports the VECTOR indexes that are unusable in the backup. They do not fail it, because the rows are complete
+/// and a model is derived from them.
+fn warn_of_damaged_models(ctx: &mut SessionContext, manifest: &Manifest) {
+    for database in &manifest.databases {
+        for table in database.tables.iter().map(|table| &table.info) {
+            let indexes = table.indexes.iter();
+            for index in
+                indexes.filter(|index| index.vector_model().is_some_and(|model| model.get().is_none()))
+            {
+                let message = format!(
+                    "the backup has all rows of {}.{}, but not the damaged model of its VECTOR index {}; rebuild \
+                     the index with ALTER TABLE ... ALTER INDEX ... REBUILD",
+                    database.info.name, table.name, index.name
+                );
+                warn(ctx, message);
+            }
+        }
+    }
 }
 
 /// Chooses the base of an incremental backup taken at `snapshot`: the earlier backup whose data files it
@@ -280,17 +302,22 @@ async fn restore(
     ctx.check(Privilege::RestoreAdmin, "", "")?;
     ctx.check_writable()?;
     ctx.table_locks.check_none()?;
-    let scope = scope(ctx, &backup.of)?;
+    let mut scope = scope(ctx, &backup.of)?;
     let storage = open_storage(ctx, &backup.uri, StorageAccess::Read, Error::restore_failed).await?;
-    check_may_have_settings(ctx, backup)?;
-    let (manifest, source) = RestoreSource::open(ctx, backup, &storage, &scope).await?;
-    let chosen = choose(manifest, &scope, backup.with_settings);
-    let mut manifest = chosen.map_err(|error| failed(ctx, Transfer::Restore, error))?;
+    let (mut manifest, source) = RestoreSource::open(ctx, backup, &storage, &scope).await?;
+    if backup.to.is_none() {
+        dependencies::add_missing_sequences(&ctx.engine.catalog.view(), &manifest, &mut scope);
+    }
+    choose(&mut manifest, &scope).map_err(|error| failed(ctx, Transfer::Restore, error))?;
+    let is_rolled_forward = matches!(source, RestoreSource::BinaryLog(_));
+    let settings = settings::choose(ctx, backup, &mut manifest, is_rolled_forward).await?;
     rename(ctx, backup, &mut manifest)?;
     check_restorable(ctx, &manifest)?;
     let tables = manifest.tables().map(|table| &table.info).collect();
     ilmenite_alter::check_version_for_tables(&ctx.engine.catalog, tables).await?;
     check_absent(&ctx.engine.catalog.view(), &manifest)?;
+    dependencies::check(ctx, &manifest)?;
+    warn_of_damaged_models(ctx, &manifest);
     programs::omit_existing(ctx, &mut manifest)?;
     free_constraint_names(ctx, &mut manifest);
     programs::free_trigger_names(ctx, &mut manifest);
@@ -302,7 +329,7 @@ async fn restore(
     let task: Result<_> = async {
         let task = done?;
         manifest.save_models(&ctx.engine.catalog).await?;
-        let statement = DdlStatement::AdoptTables(Box::new(adopt(ctx, &manifest, &ids)));
+        let statement = DdlStatement::AdoptTables(Box::new(adopt(&manifest, &ids)));
         submit_and_wait(ctx, statement).await.map(|()| task)
     }
     .await;
@@ -322,7 +349,7 @@ async fn restore(
     }
     match task {
         Ok(task) => {
-            put_settings(ctx, &manifest).await?;
+            settings.store(ctx).await?;
             summary(ctx, storage.redacted_uri(), &manifest, &task)?
                 .send(sink)
                 .await
@@ -332,18 +359,6 @@ async fn restore(
             Err(error)
         }
     }
-}
-
-/// Restores the settings (accounts, global variables and plan bindings) that the backup contains. They
-/// replace settings of the same name and leave all others unchanged.
-async fn put_settings(ctx: &SessionContext, manifest: &Manifest) -> Result<()> {
-    for (of, values) in &manifest.settings {
-        let values = values
-            .iter()
-            .map(|(name, value)| (name.clone(), Some(value.clone())));
-        ctx.engine.catalog.put_settings(*of, values.collect()).await?;
-    }
-    ctx.engine.load_settings().await
 }
 
 /// Counts all rows of the restored tables as newly written, so that auto-analyze gathers their statistics
@@ -359,20 +374,8 @@ async fn count_rows(ctx: &SessionContext, manifest: &Manifest, ids: &TableIdMapp
     Ok(())
 }
 
-/// Removes from the manifest all databases, tables, programs and settings that are not to be restored.
-fn choose(
-    mut manifest: Manifest,
-    scope: &BackupScope,
-    with_settings: bool,
-) -> std::result::Result<Manifest, BackupError> {
-    if with_settings && manifest.settings.is_empty() {
-        return Err(BackupError::Refused(
-            "the backup was made without WITH_SYS_TABLE, so it has no accounts, global variables or plan \
-             bindings to restore"
-                .into(),
-        ));
-    }
-    manifest.settings.retain(|_| with_settings);
+/// Removes from the manifest all databases, tables and programs that are not to be restored.
+fn choose(manifest: &mut Manifest, scope: &BackupScope) -> std::result::Result<(), BackupError> {
     let known = manifest.databases.iter();
     scope.check_known(
         known.map(|database| (&database.info, database.tables.iter().map(|table| &table.info))),
@@ -385,7 +388,7 @@ fn choose(
         database.programs.retain(|_| scope.has_whole_databases());
         scope.has_database(name)
     });
-    Ok(manifest)
+    Ok(())
 }
 
 /// Checks that the user may create the objects in the backup. The manifest is untrusted, because anyone who
@@ -429,7 +432,7 @@ fn check_absent(view: &SchemaView, manifest: &Manifest) -> Result<()> {
 }
 
 /// Builds the schema change that adds the restored tables to the catalog under their new ids.
-fn adopt(ctx: &mut SessionContext, manifest: &Manifest, ids: &TableIdMapping) -> AdoptTables {
+fn adopt(manifest: &Manifest, ids: &TableIdMapping) -> AdoptTables {
     let databases = manifest.databases.iter();
     let names: Vec<(TableId, Name, Name)> = databases
         .clone()
@@ -439,30 +442,10 @@ fn adopt(ctx: &mut SessionContext, manifest: &Manifest, ids: &TableIdMapping) ->
         })
         .filter_map(|(id, schema, table)| Some((ids.of(id)?, schema, table)))
         .collect();
-    let (mut tables, view) = (Vec::new(), ctx.engine.catalog.view());
+    let mut tables = Vec::new();
     for database in databases.clone() {
-        for table in &database.tables {
-            let (mut table, mut left_out) = renumbered(table, ids, &names, &database.info.name);
-            // Drop a foreign key whose parent table was missing at backup time but already exists in this
-            // cluster. A foreign key is linked to a missing parent only when that parent is created, so this
-            // key would stay unlinked forever.
-            let late = table.table.foreign_keys.own.extract_if(.., |key| {
-                key.parent.is_none() && view.table(&key.ref_schema.lower, &key.ref_table.lower).is_some()
-            });
-            left_out.extend(late);
-            for key in left_out {
-                let said = format!(
-                    "foreign key {} of {}.{} was not restored, because its parent table is not part of this \
-                     restore; add it again as {}",
-                    key.name,
-                    database.info.name,
-                    table.table.name,
-                    key.clause(&database.info.name.original)
-                );
-                ctx.warnings.push(WarningLevel::Warning, code::unknown, said);
-            }
-            tables.push(table);
-        }
+        let own = database.tables.iter();
+        tables.extend(own.map(|table| renumbered(table, ids, &names, &database.info.name)));
     }
     // A foreign key that was still being added at backup time is absent from the backup, but its parent table
     // may already list it as a referencing key. Remove those dangling references.
@@ -495,9 +478,9 @@ fn renumbered(
     ids: &TableIdMapping,
     names: &[(TableId, Name, Name)],
     schema: &Name,
-) -> (AdoptTable, Vec<ForeignKey>) {
+) -> AdoptTable {
     let mut table = backup.info.clone();
-    let left_out = ids.renumber(&mut table);
+    ids.renumber(&mut table);
     for key in &mut table.foreign_keys.own {
         let parent = key
             .parent
@@ -511,10 +494,9 @@ fn renumbered(
         true => backup.auto_id.saturating_add(1) as i64,
         false => 0,
     };
-    let adopt = AdoptTable {
+    AdoptTable {
         schema: schema.clone(),
         table,
         row_ids: backup.row_id,
-    };
-    (adopt, left_out)
+    }
 }

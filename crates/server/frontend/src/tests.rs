@@ -57,6 +57,7 @@ mod pruning;
 mod queued_jobs;
 mod random_queries;
 mod replicated_ddl;
+mod returning_objects;
 mod row_validity;
 mod script_validation;
 mod select;

@@ -354,23 +354,6 @@ fn default_text(expr: &sql::Expr, ctx: &ColumnContext) -> String {
     expression_text(&expr)
 }
 
-/// Rewrites a default expression so that references to sequences in database `from` refer to database `to`.
-pub fn with_sequences_of(default: &str, from: &Name, to: &str) -> Result<String> {
-    if !default.contains("nextval(") {
-        return Ok(default.to_owned());
-    }
-    let mut expr = ilmenite_parser::parse_expression(default)?;
-    for_each_sequence(&mut expr, |database| {
-        if database
-            .as_ref()
-            .is_some_and(|name| name.to_lowercase() == from.lower)
-        {
-            *database = Some(to.to_owned());
-        }
-    });
-    Ok(expression_text(&expr))
-}
-
 enum Literal {
     Number(String),
     Text(Vec<u8>),

@@ -36,7 +36,6 @@ use column::ColumnContext;
 use index::index_spec;
 
 pub use collation_note::note_binary_defaults_of_table;
-pub use column::with_sequences_of;
 pub use create::create_table;
 pub use fulltext::{apply_settings, read_stopword_table, settings_in};
 pub use id_sharding::{for_cluster_version, pre_split_bits};
@@ -136,6 +135,7 @@ fn recover(what: &Recover, ctx: &TranslateContext<'_>) -> Result<DdlStatement> {
             table: None,
             job: Some(*job),
             to: None,
+            with_outside_keys: true,
         },
         Recover::Table { table, job, to } => {
             let table = ctx.target(table)?;
@@ -144,12 +144,14 @@ fn recover(what: &Recover, ctx: &TranslateContext<'_>) -> Result<DdlStatement> {
                 table: Some(table),
                 job: *job,
                 to,
+                with_outside_keys: true,
             }
         }
         Recover::Database { name, job, to } => DdlStatement::RecoverDatabase {
             name: Name::new(name),
             job: *job,
             to: Name::new(to.as_ref().unwrap_or(name)),
+            with_outside_keys: true,
         },
     })
 }

@@ -36,7 +36,7 @@ pub const MARIADB_TYPES: ClusterVersion = SHARDED_IDS;
 
 pub const SAFE_DEFAULTS: ClusterVersion = ClusterVersion {
     number: 8,
-    enables: "table expressions in a time zone other than UTC",
+    enables: "table expressions in a time zone other than UTC; validating the foreign keys of recovered and restored tables",
 };
 
 /// All versions at which this program runs, in order and without gaps.

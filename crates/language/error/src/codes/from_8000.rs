@@ -82,7 +82,7 @@ codes! {
     foreign_key_not_recovered(table, clause) = 8293 b"HY000" User "A foreign key was not recovered with table '{table}': {clause}",
         "This is only a note. Add the key again with ALTER TABLE … ADD FOREIGN KEY, which validates the rows.";
     program_not_recovered(kind, name, reason) = 8293 b"HY000" User "{kind} {name} was not recovered, because {reason}",
-        "This is only a note. Create the stored program again.";
+        "This is only a note. Create the object again.";
     constraint_not_restored(name, reason) = 8294 b"HY000" User "The column was restored without constraint '{name}': {reason}",
         "Correct the rows inserted since the drop of the column, then add the constraint again.";
     cannot_purge_job(id, reason) = 8295 b"HY000" User "Job [{id}] can't be purged: {reason}",

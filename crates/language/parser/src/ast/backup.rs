@@ -28,7 +28,7 @@ pub struct Backup {
     /// The CHECKSUM option: whether to verify the written data by reading it back.
     pub checksum: bool,
     /// The WITH_SYS_TABLE option: whether to include accounts, global variables and plan bindings.
-    pub with_settings: bool,
+    pub with_settings: Option<bool>,
 }
 
 /// A statement about the archive of the binary log.

@@ -336,6 +336,16 @@ pub fn link_foreign_key(
     Ok((linked, back_reference))
 }
 
+/// Returns the error for a recovered or restored table whose foreign key has lost its parent table.
+pub fn missing_parent(child: &TableInfo, key: &ForeignKey) -> Error {
+    let mut error = Error::foreign_key_no_parent(format!("{}.{}", key.ref_schema, key.ref_table));
+    error.message += &format!(
+        " of table '{}'; bring that table back first, or set foreign_key_checks = 0",
+        child.name
+    );
+    error
+}
+
 /// Fails if the migration file of `job` has left the two sides of a foreign key with integers of different sizes.
 pub fn check_equal_sizes(view: &SchemaView, job: JobId) -> Result<(), Error> {
     for child in view.all_tables() {

@@ -80,6 +80,19 @@ impl DdlStatement {
         )
     }
 
+    pub fn recovers_outside_keys(&self) -> bool {
+        matches!(
+            self,
+            DdlStatement::RecoverTable {
+                with_outside_keys: true,
+                ..
+            } | DdlStatement::RecoverDatabase {
+                with_outside_keys: true,
+                ..
+            }
+        )
+    }
+
     pub fn only_sorts_rows(&self) -> bool {
         matches!(self, DdlStatement::AlterTable { actions, .. } if matches!(actions[..], [AlterAction::OrderRows(_)]))
     }
@@ -226,7 +239,13 @@ impl DdlStatement {
                     table: Some(String::new()),
                     ..database(&adopted.name)
                 });
-                databases.chain(tables).collect()
+                let keys = adopt
+                    .tables
+                    .iter()
+                    .flat_map(|adopted| &adopted.table.foreign_keys.own);
+                let unlinked = keys.filter(|key| key.parent.is_none());
+                let parents = unlinked.map(|key| in_schema(&key.ref_schema, &key.ref_table));
+                databases.chain(tables).chain(parents).collect()
             }
             DdlStatement::ReplaceTable(copy) => vec![in_schema(&copy.schema, &copy.table.name)],
             DdlStatement::CreateView(create) => vec![in_schema(&create.schema, &create.view.name)],

@@ -75,6 +75,9 @@ pub(crate) struct DroppedTable {
     /// Whether the table has only the rows of partitions that were removed from a table of the same name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_partial: bool,
+    /// Whether the views and sequences of `dropped_schema` are retained too. Releases before 0.4.0 discarded them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_other_objects: bool,
     pub table: TableInfo,
     /// The last AUTO_INCREMENT value allocated for the table.
     pub last_auto_id: u64,

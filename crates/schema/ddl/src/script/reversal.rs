@@ -33,6 +33,7 @@ impl Reversal {
             table: Some(name.clone()),
             job: Some(id),
             to: None,
+            with_outside_keys: false,
         };
         Reversal::Statements(match statement {
             S::CreateDatabase { name, .. } if view.schema(&name.lower).is_some() => Vec::new(),
@@ -128,6 +129,7 @@ fn recover_database(view: &SchemaView, name: &Name, id: JobId, retains: bool) ->
             to: name.clone(),
             name: name.clone(),
             job: Some(id),
+            with_outside_keys: false,
         };
         let keys = view
             .tables(&name.lower)

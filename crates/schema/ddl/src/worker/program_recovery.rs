@@ -11,13 +11,16 @@ use bytes::Bytes;
 use ilmenite_alter::{JobId, JobWarning, Result};
 use ilmenite_backfill::job_rows::prefixed_key;
 use ilmenite_catalog::{
-    DatabaseProgram, EventSchedule, EventStatus, Name, SchemaInfo, TableInfo, take_last_execution,
+    DatabaseProgram, EventSchedule, EventStatus, Name, SchemaInfo, TableInfo, ViewSecurity,
+    take_last_execution,
 };
 use ilmenite_error::Error;
 use ilmenite_store::rows::{self, StoredMetadataRow, encode};
 use ilmenite_store::{Check, KeyRange, ScanOptions, StoreRef};
 
+use super::object_recovery::DroppedObject;
 use super::step::Step;
+use crate::job::JobStore;
 
 /// Returns the key prefix of the programs that a job has dropped. The program's id follows it.
 fn prefix(job: JobId) -> Bytes {
@@ -54,27 +57,38 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Removes and returns the routines and events that `job` has retained.
-    pub(super) async fn take_retained_programs(&mut self, job: JobId) -> Result<Vec<DatabaseProgram>> {
-        let mut programs = Vec::new();
-        for row in crate::job::JobStore::all_in(self.txn, &prefix(job)).await? {
-            self.txn.delete(row.key, Check::None)?;
-            programs.push(row.value);
-        }
-        Ok(programs)
+    /// Returns the routines and events that `job` has retained.
+    pub(super) async fn dropped_programs(&self, job: JobId) -> Result<Vec<DatabaseProgram>> {
+        let rows = JobStore::all_in(self.txn, &prefix(job)).await?;
+        Ok(rows.into_iter().map(|row| row.value).collect())
     }
 
-    /// Restores into `schema` the routines and events that `job` dropped with the database `old_name`.
+    pub(super) async fn forget_dropped_programs(&mut self, job: JobId) -> Result<()> {
+        for row in JobStore::all_in::<DatabaseProgram>(self.txn, &prefix(job)).await? {
+            self.txn.delete(row.key, Check::None)?;
+        }
+        Ok(())
+    }
+
+    /// Restores into `schema` the routines, events and objects without rows of the database `old_name`.
     pub(super) async fn recover_programs(
         &mut self,
-        job: JobId,
+        (programs, objects): (Vec<DatabaseProgram>, Vec<DroppedObject>),
         old_name: &Name,
         schema: &SchemaInfo,
     ) -> Result<()> {
-        for program in self.take_retained_programs(job).await? {
-            match self.may_move_programs(old_name, schema) {
+        let may_move = self.may_move_programs(old_name, schema);
+        for program in programs {
+            match may_move {
                 true => self.add_recovered_program(schema, program).await?,
                 false => self.note_not_recovered(program.kind().as_str(), program.name(), OTHER_DATABASE),
+            }
+        }
+        for object in objects {
+            let view = object.definition.view.as_ref();
+            match may_move || view.is_none_or(|view| view.security == ViewSecurity::Invoker) {
+                true => self.recover_object(schema, object).await?,
+                false => self.note_not_recovered("VIEW", &object.definition.name, OTHER_DATABASE),
             }
         }
         Ok(())

@@ -17,7 +17,14 @@ impl Step<'_> {
     /// Adds tables whose rows are already in the store to the schema. The tables and their rows become
     /// visible atomically.
     pub(super) async fn adopt_tables(&mut self, adopt: AdoptTables) -> Result<()> {
-        let mut schemas = Vec::new();
+        let tables = adopt
+            .tables
+            .iter()
+            .map(|adopted| (&adopted.schema, &adopted.table));
+        if self.begin_key_validation(tables.collect()).await? {
+            return Ok(());
+        }
+        let (mut schemas, mut unlinked) = (Vec::new(), Vec::new());
         for new in adopt.databases {
             if self.names.schema(self.txn, &new.name).await?.is_none() {
                 schemas.push(self.create_schema(new).await?);
@@ -56,6 +63,12 @@ impl Step<'_> {
             }
             self.link_unresolved_children(&schema, &mut table).await?;
             self.names.create_table(self.txn, &schema, &table).await?;
+            if table.foreign_keys.own.iter().any(|key| key.parent.is_none()) {
+                unlinked.push(table.id);
+            }
+        }
+        for id in unlinked {
+            self.link_returned_table(id).await?;
         }
         self.adopt_programs(&schemas, adopt.programs).await?;
         self.mark_done(SchemaState::Public);

@@ -124,7 +124,6 @@ impl<'a> Step<'a> {
                 let copy = copy_table(&like, &table.table)?;
                 self.add_table(&table, copy, if_not_exists).await?;
             }
-            DdlStatement::AdoptTables(adopt) => self.adopt_tables(*adopt).await?,
             DdlStatement::ReplaceTable(copy) => self.replace_with_copy(*copy).await?,
             DdlStatement::CreateView(create) => self.create_view(*create).await?,
             DdlStatement::Program(change) => self.change_program(*change).await?,
@@ -145,10 +144,9 @@ impl<'a> Step<'a> {
             DdlStatement::TruncateTable { table } => self.truncate_table(&table).await?,
             DdlStatement::ImportInto(import) => self.begin_import(&import).await?,
             DdlStatement::Script(_) => self.begin_script().await?,
-            DdlStatement::RecoverTable { table, job, to } => {
-                self.recover_table(table.as_ref(), job, to.as_ref()).await?
-            }
-            DdlStatement::RecoverDatabase { name, job, to } => self.recover_database(&name, job, to).await?,
+            DdlStatement::AdoptTables(_)
+            | DdlStatement::RecoverTable { .. }
+            | DdlStatement::RecoverDatabase { .. } => Box::pin(self.return_tables()).await?,
             DdlStatement::AlterPartitions {
                 table,
                 change,
@@ -210,8 +208,12 @@ impl<'a> Step<'a> {
         let tables = self.names.tables(self.txn, info.id).await?;
         let dropped: Vec<_> = tables.into_iter().map(|table| (info.clone(), table)).collect();
         self.check_unreferenced(&dropped).await?;
-        for (_, table) in &dropped {
+        for (_, table) in dropped.iter().filter(|(_, table)| table.has_rows()) {
             self.delete_table(&info, table).await?;
+        }
+        for (_, object) in dropped.iter().filter(|(_, table)| !table.has_rows()) {
+            self.retain_object(object).await?;
+            self.delete_table(&info, object).await?;
         }
         self.drop_programs(&info).await?;
         self.names.drop_schema(self.txn, info.id).await?;
@@ -372,6 +374,8 @@ impl<'a> Step<'a> {
             return self.publish_shadow_table(*filled).await;
         } else if self.job.imports_in_place() {
             return self.publish_in_place().await;
+        } else if !self.job.hidden_children.is_empty() {
+            return Box::pin(self.end_key_validation()).await;
         }
         if self.restart_with_copy().await? {
             return Ok(());
@@ -488,6 +492,9 @@ impl<'a> Step<'a> {
             return self.roll_back_import().await;
         } else if self.job.statement.is_exchange() {
             return self.roll_back_exchange().await;
+        } else if !self.job.hidden_children.is_empty() {
+            self.remove_hidden_children().await?;
+            return self.end_rollback(None);
         }
         let (schema, mut table) = self.job_table().await?;
         if table.state != SchemaState::Public {

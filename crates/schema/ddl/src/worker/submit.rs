@@ -67,6 +67,7 @@ impl Worker {
         job.baseline_p99_micros = baseline_p99_micros;
         job.next_auto_id = self.next_auto_id(&job).await?;
         job.involve_related_tables(&self.catalog.view());
+        Box::pin(self.involve_recovered_parents(&mut job)).await?;
         if let Some(ticket) = ticket
             && let Some(earlier) = ticket.issue(&mut txn, &mut job).await?
         {

@@ -4,25 +4,28 @@
 //! data is not scheduled for deletion while that row exists. The transaction that removes the row, on
 //! recovery or on expiry, decides whether the data is restored or deleted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ilmenite_alter::schema::{
-    check_database_name, check_table_name, recompute_key_flags, rename_constraints,
+    DatabaseObjects, check_database_name, check_table_name, detach_database, detach_table, missing_parent,
+    recompute_key_flags, rename_constraints, rename_database,
 };
-use ilmenite_alter::{DdlError, DdlStatement, JobId, JobWarning, NewDatabase, Result, TableName};
+use ilmenite_alter::{
+    DdlError, DdlStatement, InvolvedObject, JobId, JobWarning, NewDatabase, Result, TableName,
+};
 use ilmenite_base::ErrorClass;
-use ilmenite_catalog::{
-    ForeignKey, ForeignKeyTarget, Meta, Name, SchemaInfo, SchemaState, TableId, TableInfo,
-};
+use ilmenite_catalog::{ForeignKeyTarget, Meta, Name, SchemaInfo, SchemaState, TableId, TableInfo};
 use ilmenite_error::Error;
 use ilmenite_store::rows::{ConditionalWrite, StoredMetadataRow, encode};
 use ilmenite_store::{Check, CommitOptions, KeyRange};
 use ilmenite_table::whole_tables;
 
 use super::Worker;
+use super::object_recovery::retained_objects;
 use super::program_recovery::retained_programs;
+use super::returning_keys::parent_name;
 use super::step::Step;
-use crate::job::{DeleteRange, DroppedTable, JobStore, JobType, delete_range_key, dropped_key};
+use crate::job::{DeleteRange, DroppedTable, Job, JobStore, JobType, delete_range_key, dropped_key};
 
 impl Step<'_> {
     /// Schedules a dropped table's data for deletion, or retains the table for recovery if the job has an
@@ -38,6 +41,7 @@ impl Step<'_> {
             schema: schema.name.clone(),
             dropped_schema: (self.job.kind == JobType::DropSchema).then(|| schema.clone()),
             name_reused: false,
+            has_other_objects: self.job.kind == JobType::DropSchema,
             is_partial: matches!(self.job.statement, DdlStatement::AlterPartitions { .. }),
             table: table.clone(),
             last_auto_id: Meta::new(self.txn).auto_id(schema.id, table.id).await?,
@@ -118,22 +122,47 @@ impl Step<'_> {
             return Err(DdlError::TableExists { name });
         }
         check_table_name(&to.table.original)?;
-        (self.job.schema_id, self.job.table_id) = (schema.id, dropped.value.table.id);
-        if dropped.value.name_reused {
-            self.job.warnings.push(JobWarning {
-                code: ilmenite_error::code::unknown,
-                message: format!(
-                    "Table '{}' was recovered from an earlier database named '{}', where job {} dropped it",
-                    dropped.value.table.name, dropped.value.schema, dropped.value.job
-                ),
-            });
+        let old = dropped.value.clone();
+        let mut table = returning_definition(&old, &to.table);
+        self.redirect_keys(
+            &old.schema,
+            &schema.name,
+            std::slice::from_mut(&mut table),
+            &[old.table.name.clone()],
+        );
+        let original = TableName {
+            schema: old.schema.clone(),
+            table: old.table.name.clone(),
+        };
+        let is_copy = self.find_table(&original).await?.is_some();
+        let warnings = self.job.warnings.len();
+        self.recover_triggers(&old.schema, &schema, &mut table).await?;
+        if is_copy {
+            self.note_all(detach_table(&schema.name, &mut table));
         }
-        let by_job = dropped.value.job;
-        if dropped.value.dropped_schema.is_some() && self.retained_tables(Some(by_job)).await?.len() == 1 {
-            // Without a retained table, the database and its programs can no longer be recovered.
-            self.take_retained_programs(by_job).await?;
+        if self
+            .prepare_outside_keys(&schema.name, std::slice::from_mut(&mut table))
+            .await?
+        {
+            // The publish step repeats this function, and its notes.
+            self.job.warnings.truncate(warnings);
+            return Ok(());
         }
-        self.restore_tables(vec![(dropped, to.table)], &schema).await?;
+        (self.job.schema_id, self.job.table_id) = (schema.id, table.id);
+        if old.name_reused {
+            self.note_all([format!(
+                "Table '{}' was recovered from an earlier database named '{}', where job {} dropped it",
+                old.table.name, old.schema, old.job
+            )]);
+        }
+        self.recover_sequences((old.job, &old.schema.lower), &table)
+            .await?;
+        if old.dropped_schema.is_some() && self.retained_tables(Some(old.job)).await?.len() == 1 {
+            // Without a retained table, the database and its other objects can no longer be recovered.
+            self.forget_dropped_programs(old.job).await?;
+            self.forget_dropped_objects(old.job).await?;
+        }
+        self.restore_tables(vec![dropped], vec![table], &schema).await?;
         self.mark_done(SchemaState::Public);
         Ok(())
     }
@@ -156,116 +185,143 @@ impl Step<'_> {
             return Err(Error::no_dropped_table(format!("of database {}", name.original)).into());
         };
         tables.retain(|row| row.value.job == job);
+        let old_names = Vec::from_iter(tables.iter().map(|row| row.value.table.name.clone()));
+        let definitions = tables
+            .iter()
+            .map(|row| returning_definition(&row.value, &row.value.table.name));
+        let mut definitions = Vec::from_iter(definitions);
+        let (mut programs, mut objects) = (
+            self.dropped_programs(job).await?,
+            self.dropped_objects(job).await?,
+        );
+        self.redirect_keys(name, &to, &mut definitions, &old_names);
+        let warnings = self.job.warnings.len();
+        if name.lower != to.lower {
+            let others = objects.iter_mut().map(|object| &mut object.definition);
+            let mut all = DatabaseObjects {
+                tables: definitions.iter_mut().chain(others).collect(),
+                programs: &mut programs,
+            };
+            rename_database(self.names.view(), &mut all, name, &to);
+            if self.names.schema(self.txn, name).await?.is_some() {
+                self.note_all(detach_database(self.names.view(), &mut all, name, &to));
+            }
+        }
+        if self.prepare_outside_keys(&to, &mut definitions).await? {
+            // The publish step repeats this function, and its notes.
+            self.job.warnings.truncate(warnings);
+            return Ok(());
+        }
         let new = NewDatabase {
             name: to,
             charset: old_schema.charset,
             collate: old_schema.collate,
         };
         let schema = self.create_schema(new).await?;
-        self.job.schema_id = schema.id;
-        self.job.warnings.push(JobWarning {
-            code: ilmenite_error::code::unknown,
-            message: "Tables are recovered, but any views, sequences and global temporary tables of the \
-                 database are not"
-                .into(),
-        });
-        let named = tables.into_iter().map(|dropped| {
-            let name = dropped.value.table.name.clone();
-            (dropped, name)
-        });
-        self.restore_tables(named.collect(), &schema).await?;
-        self.recover_programs(job, name, &schema).await?;
+        (self.job.schema_id, self.job.table_id) = (schema.id, 0);
+        if !tables.iter().any(|row| row.value.has_other_objects) {
+            self.note_all([
+                "An earlier release dropped the database, and did not retain its views, sequences and global \
+                 temporary tables"
+                    .into(),
+            ]);
+        }
+        for table in &mut definitions {
+            self.recover_triggers(name, &schema, table).await?;
+        }
+        self.restore_tables(tables, definitions, &schema).await?;
+        self.recover_programs((programs, objects), name, &schema).await?;
+        self.forget_dropped_programs(job).await?;
+        self.forget_dropped_objects(job).await?;
         self.mark_done(SchemaState::Public);
         Ok(())
     }
 
-    /// Restores tables that one job dropped from one database into `schema`. The caller must have checked
-    /// that the given names are unused.
-    ///
-    /// The foreign keys among these tables are restored too, because none of their rows can have changed. A
-    /// key to any other table is only reported, because its parent rows may have been deleted since the drop.
-    async fn restore_tables(
-        &mut self,
-        tables: Vec<(StoredMetadataRow<DroppedTable>, Name)>,
-        schema: &SchemaInfo,
-    ) -> Result<()> {
-        let (mut recovered, mut children) = (BTreeMap::new(), Vec::new());
-        for (dropped, name) in tables {
-            let DroppedTable {
-                schema: old_schema,
-                table,
-                ..
-            } = &dropped.value;
-            let id = table.id;
-            recovered.insert(
-                (old_schema.lower.clone(), table.name.lower.clone()),
-                (id, name.clone()),
-            );
-            let keys = self.restore_definition(dropped, schema, name).await?;
-            children.extend((!keys.is_empty()).then_some((id, keys)));
-        }
-        for (id, keys) in children {
-            let before = self.names.table_by_id(self.txn, schema.id, id).await?;
-            let before = before.ok_or_else(|| DdlError::bug("a recovered table is not in the catalog"))?;
-            let mut table = before.clone();
-            for mut key in keys {
-                let parent = recovered.get(&(key.ref_schema.lower.clone(), key.ref_table.lower.clone()));
-                if let Some((parent, name)) = parent {
-                    (key.ref_schema, key.ref_table) = (schema.name.clone(), name.clone());
-                    key.parent = Some(ForeignKeyTarget {
-                        table: *parent,
-                        ..key.parent_key()
-                    });
-                }
-                if parent.is_some() && !self.names.has_foreign_key(schema.id, id, &key.name) {
-                    table.foreign_keys.own.push(key);
-                } else {
-                    let note =
-                        Error::foreign_key_not_recovered(&table.name, key.clause(&schema.name.original));
-                    self.job.warnings.push(JobWarning::from_error(&note));
-                }
-            }
-            self.update_foreign_keys(schema, &before, &mut table).await?;
-            self.names.update_table(self.txn, schema, &table).await?;
-        }
-        Ok(())
+    fn note_all(&mut self, messages: impl IntoIterator<Item = String>) {
+        let code = ilmenite_error::code::unknown;
+        self.job
+            .warnings
+            .extend(messages.into_iter().map(|message| JobWarning { code, message }));
     }
 
-    /// Adds a dropped table to `schema` without its foreign keys, and returns those keys.
-    async fn restore_definition(
-        &mut self,
-        dropped: StoredMetadataRow<DroppedTable>,
-        schema: &SchemaInfo,
-        name: Name,
-    ) -> Result<Vec<ForeignKey>> {
-        let DroppedTable {
-            mut table,
-            last_auto_id,
-            schema: old_schema,
-            ..
-        } = dropped.value;
-        // The commit fails if the table expires or is recovered concurrently.
-        self.txn.require(dropped.key.clone(), Some(dropped.raw));
-        self.txn.delete(dropped.key, Check::None)?;
-        let dropped_as = std::mem::replace(&mut table.name, name);
-        rename_constraints(&mut table, &dropped_as);
-        let keys = std::mem::take(&mut table.foreign_keys.own);
-        table.foreign_keys.referred_by.clear();
-        table.auto_inc_id = 0;
-        table.update_ts = self.txn.start_ts().0;
-        self.recover_triggers(&old_schema, schema, &mut table).await?;
-        self.link_unresolved_children(schema, &mut table).await?;
-        self.names.create_table(self.txn, schema, &table).await?;
-        let allocated = (last_auto_id > 0).then_some(last_auto_id);
-        self.names
-            .set_auto_id(self.txn, schema, &table, allocated)
-            .await?;
-        for id in table.physical_ids() {
-            self.names
-                .raise_row_id_counter(self.txn, schema, &table, id)
-                .await?;
+    /// Gives the foreign keys of `tables` the present names of their parents. The tables had the `old_names` in the
+    /// database `from`, and return to the database `to`.
+    fn redirect_keys(&self, from: &Name, to: &Name, tables: &mut [TableInfo], old_names: &[Name]) {
+        let renamed = old_names.iter().zip(&*tables);
+        let returning =
+            BTreeMap::from_iter(renamed.map(|(old, table)| (&old.lower, (table.id, table.name.clone()))));
+        let view = self.names.view();
+        for key in tables.iter_mut().flat_map(|table| &mut table.foreign_keys.own) {
+            let parent = key.parent_key();
+            if let Some((id, name)) = returning
+                .get(&key.ref_table.lower)
+                .filter(|_| key.ref_schema.lower == from.lower)
+            {
+                (key.ref_schema, key.ref_table) = (to.clone(), name.clone());
+                key.parent = Some(ForeignKeyTarget { table: *id, ..parent });
+            } else if let Some((schema, table)) =
+                view.schema_of(parent.table).zip(view.table_by_id(parent.table))
+            {
+                (key.ref_schema, key.ref_table) = (schema.name.clone(), table.name.clone());
+            }
         }
-        Ok(keys)
+    }
+
+    /// Unlinks the foreign keys to other tables than `tables`, whose parent rows may have been deleted since the
+    /// drop. Returns whether the job has started to validate these keys, and must not add the tables yet.
+    async fn prepare_outside_keys(&mut self, database: &Name, tables: &mut [TableInfo]) -> Result<bool> {
+        let returning = BTreeSet::from_iter(tables.iter().map(|table| table.id));
+        for table in tables.iter_mut() {
+            for key in table.foreign_keys.own.clone() {
+                if returning.contains(&key.parent_key().table) {
+                    continue;
+                } else if !self.job.statement.recovers_outside_keys() {
+                    self.omit_key(database, table, key.id);
+                } else if key.parent.is_some()
+                    && !self.job.loose_foreign_keys
+                    && self.find_table(&parent_name(&key)).await?.is_none()
+                {
+                    return Err(missing_parent(table, &key).into());
+                }
+            }
+            for key in &mut table.foreign_keys.own {
+                key.parent = key.parent.filter(|parent| returning.contains(&parent.table));
+            }
+        }
+        self.begin_key_validation(tables.iter().map(|table| (database, table)).collect())
+            .await
+    }
+
+    /// Adds the dropped tables to `schema` with their `definitions`, whose names must be unused.
+    async fn restore_tables(
+        &mut self,
+        dropped: Vec<StoredMetadataRow<DroppedTable>>,
+        definitions: Vec<TableInfo>,
+        schema: &SchemaInfo,
+    ) -> Result<()> {
+        let mut children = Vec::new();
+        for (dropped, mut table) in dropped.into_iter().zip(definitions) {
+            // The commit fails if the table expires or is recovered concurrently.
+            self.txn.require(dropped.key.clone(), Some(dropped.raw));
+            self.txn.delete(dropped.key, Check::None)?;
+            table.update_ts = self.txn.start_ts().0;
+            self.link_unresolved_children(schema, &mut table).await?;
+            self.names.create_table(self.txn, schema, &table).await?;
+            let allocated = Some(dropped.value.last_auto_id).filter(|last| *last > 0);
+            self.names
+                .set_auto_id(self.txn, schema, &table, allocated)
+                .await?;
+            for id in table.physical_ids() {
+                self.names
+                    .raise_row_id_counter(self.txn, schema, &table, id)
+                    .await?;
+            }
+            children.extend((!table.foreign_keys.own.is_empty()).then_some(table.id));
+        }
+        for id in children {
+            self.link_returned_table(id).await?;
+        }
+        Ok(())
     }
 
     /// Sets `name_reused` on the retained tables of earlier databases named `name`. It is called when a
@@ -327,7 +383,50 @@ impl Step<'_> {
     }
 }
 
+/// Returns the definition with which a dropped table returns under `name`, before it is linked to other objects.
+fn returning_definition(dropped: &DroppedTable, name: &Name) -> TableInfo {
+    let mut table = dropped.table.clone();
+    table.name = name.clone();
+    rename_constraints(&mut table, &dropped.table.name);
+    table.foreign_keys.referred_by.clear();
+    table.auto_inc_id = 0;
+    table
+}
+
 impl Worker {
+    /// Makes a recovery wait for the jobs on the parents of the tables that it may recover.
+    pub(super) async fn involve_recovered_parents(&self, job: &mut Job) -> Result<()> {
+        let (named, by_job) = match &job.statement {
+            DdlStatement::RecoverTable { job: by_job, .. }
+            | DdlStatement::RecoverDatabase { job: by_job, .. } => {
+                (job.statement.involved_objects(), *by_job)
+            }
+            _ => return Ok(()),
+        };
+        let view = self.catalog.view();
+        let object = |schema: &Name, table: &Name| InvolvedObject {
+            schema: schema.lower.clone(),
+            table: Some(table.lower.clone()),
+        };
+        for dropped in self.rows.dropped_tables().await?.into_iter().map(|row| row.value) {
+            let name = object(&dropped.schema, &dropped.table.name);
+            if by_job != Some(dropped.job) && !named.iter().any(|named| named.conflicts_with(&name)) {
+                continue;
+            }
+            for key in &dropped.table.foreign_keys.own {
+                let id = key.parent_key().table;
+                let parent = match view.schema_of(id).zip(view.table_by_id(id)) {
+                    Some((schema, table)) => object(&schema.name, &table.name),
+                    None => object(&key.ref_schema, &key.ref_table),
+                };
+                if !job.involving.iter().any(|known| known.conflicts_with(&parent)) {
+                    job.involving.push(parent);
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Stops retaining the dropped tables that `is_due` selects, and schedules their data for deletion.
     pub(crate) async fn purge_dropped(&self, is_due: impl Fn(&DroppedTable) -> bool) -> Result<()> {
         let retained = self.rows.dropped_tables().await?;
@@ -346,6 +445,9 @@ impl Worker {
             if *remaining == 1 && stored.value.dropped_schema.is_some() {
                 for program in retained_programs(&self.store, stored.value.job).await? {
                     change.delete(program.key);
+                }
+                for object in retained_objects(&self.store, stored.value.job).await? {
+                    change.delete(object.key);
                 }
             }
             for (n, range) in (0..).zip(whole_tables(stored.value.table.ids_in_keys())) {

@@ -1,13 +1,14 @@
 //! Prepares the routines, triggers and events of a backup for RESTORE.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use ilmenite_backup::{DatabaseBackup, Manifest};
-use ilmenite_catalog::{DatabaseProgram, EventStatus, Name, ProgramContext};
-use ilmenite_error::{Error, Result, WarningLevel, code};
+use ilmenite_catalog::{DatabaseProgram, Name, ProgramContext};
+use ilmenite_error::{Error, Result};
 use ilmenite_expr::SqlMode;
 use ilmenite_session::{SessionContext, stored_lex_mode};
+
+use super::warn;
 
 /// The longest part of a trigger's name that leaves room for a numeric suffix.
 const STEM_CHARS: usize = 58;
@@ -17,7 +18,6 @@ pub(super) struct ProgramDefinition<'a> {
     kind: &'static str,
     name: &'a Name,
     pub context: &'a ProgramContext,
-    body: &'a str,
     statement: String,
 }
 
@@ -28,10 +28,6 @@ pub(super) fn definitions(database: &DatabaseBackup) -> Vec<ProgramDefinition<'_
             kind: program.kind().as_str(),
             name: program.name(),
             context: program.context(),
-            body: match program {
-                DatabaseProgram::Routine(routine) => routine.body.as_str(),
-                DatabaseProgram::Event(event) => event.body.as_str(),
-            },
             statement: program.create_statement(),
         });
     }
@@ -40,7 +36,6 @@ pub(super) fn definitions(database: &DatabaseBackup) -> Vec<ProgramDefinition<'_
             kind: "TRIGGER",
             name: &trigger.name,
             context: &trigger.context,
-            body: &trigger.body,
             statement: trigger.create_statement(&table.name),
         }));
     }
@@ -57,38 +52,6 @@ impl ProgramDefinition<'_> {
             let (kind, name) = (self.kind.to_lowercase(), self.name);
             Error::restore_failed(format!("{kind} {database}.{name} is invalid: {}", error.message))
         })
-    }
-}
-
-/// Adapts the programs of a database that is restored under another name than `from`. The original may still
-/// exist, so the copy's events are disabled.
-pub(super) fn leave_database(ctx: &mut SessionContext, database: &mut DatabaseBackup, from: &Name) {
-    let to = database.info.name.clone();
-    if to.lower == from.lower {
-        return;
-    }
-    for program in definitions(database) {
-        if super::rename::mentions_database(program.body, from) {
-            let (kind, name) = (program.kind.to_lowercase(), program.name);
-            let message = format!(
-                "{kind} {to}.{name} was restored with its original definition, so its references to \
-                 database {from} still use that database"
-            );
-            warn(ctx, message);
-        }
-    }
-    for program in &mut database.programs {
-        if let DatabaseProgram::Event(event) = program
-            && event.status == EventStatus::Enabled
-        {
-            Arc::make_mut(event).status = EventStatus::Disabled;
-            let message = format!(
-                "event {to}.{} was disabled, because its database was restored under another name; use \
-                 ALTER EVENT to enable it",
-                event.name
-            );
-            warn(ctx, message);
-        }
     }
 }
 
@@ -137,8 +100,4 @@ pub(super) fn free_trigger_names(ctx: &mut SessionContext, manifest: &mut Manife
             }
         }
     }
-}
-
-fn warn(ctx: &mut SessionContext, message: String) {
-    ctx.warnings.push(WarningLevel::Warning, code::unknown, message);
 }

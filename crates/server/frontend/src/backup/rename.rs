@@ -3,77 +3,48 @@
 
 use std::collections::BTreeSet;
 
-use ilmenite_alter::schema::{check_database_name, check_table_name, rename_constraints};
+use ilmenite_alter::schema::{
+    DatabaseObjects, check_database_name, check_table_name, detach_database, detach_table,
+    rename_constraints, rename_database,
+};
 use ilmenite_backup::Manifest;
 use ilmenite_catalog::{Name, TableInfo};
-use ilmenite_error::{Result, WarningLevel, code};
+use ilmenite_error::Result;
 use ilmenite_parser::{Backup, BackupSelection};
 use ilmenite_session::SessionContext;
-use ilmenite_translate::with_sequences_of;
 
-use super::database_of;
+use super::{database_of, warn};
 
 /// Applies the `TO` clause of RESTORE, which renames the single restored database or table.
 pub(super) fn rename(ctx: &mut SessionContext, backup: &Backup, manifest: &mut Manifest) -> Result<()> {
     let (Some(to), Some(only)) = (&backup.to, manifest.databases.first_mut()) else {
         return Ok(());
     };
-    let old_database = only.info.name.clone();
+    let (from, mut messages) = (only.info.name.clone(), Vec::new());
     if let BackupSelection::Tables(_) = backup.of {
         only.info.name = Name::new(database_of(ctx, to)?);
         check_table_name(&to.name)?;
-        for table in &mut only.tables {
-            let from = std::mem::replace(&mut table.info.name, Name::new(&to.name));
-            rename_constraints(&mut table.info, &from);
+        for table in only.tables.iter_mut().map(|table| &mut table.info) {
+            let old = std::mem::replace(&mut table.name, Name::new(&to.name));
+            rename_constraints(table, &old);
+            if (&old.lower, &from.lower) != (&table.name.lower, &only.info.name.lower) {
+                messages.extend(detach_table(&only.info.name, table));
+            }
         }
     } else {
         only.info.name = Name::new(&to.name);
-        for table in &mut only.tables {
-            leave_database(ctx, &mut table.info, &old_database, &to.name)?;
+        let mut objects = DatabaseObjects {
+            tables: only.tables.iter_mut().map(|table| &mut table.info).collect(),
+            programs: &mut only.programs,
+        };
+        if from.lower != only.info.name.lower {
+            let view = ctx.engine.catalog.view();
+            rename_database(&view, &mut objects, &from, &only.info.name);
+            messages = detach_database(&view, &mut objects, &from, &only.info.name);
         }
     }
-    super::programs::leave_database(ctx, only, &old_database);
+    messages.into_iter().for_each(|message| warn(ctx, message));
     Ok(check_database_name(&only.info.name.original)?)
-}
-
-fn leave_database(ctx: &mut SessionContext, table: &mut TableInfo, from: &Name, to: &str) -> Result<()> {
-    let computed = table.columns.iter_mut().filter(|column| column.default_is_expr);
-    for default in computed.filter_map(|column| column.default.as_mut()) {
-        *default = with_sequences_of(default, from, to)?;
-    }
-    for key in &mut table.foreign_keys.own {
-        if key.ref_schema.lower == from.lower {
-            key.ref_schema = Name::new(to);
-        }
-    }
-    if let Some(view) = &mut table.view {
-        // Record the view's known base table columns under the new database name. Keep the entries under the
-        // old name too, because the view's SQL text may still use that name.
-        let known = view.known_columns.clone().into_iter();
-        view.known_columns.extend(known.filter_map(|(name, columns)| {
-            let table = name.strip_prefix(&from.lower)?.strip_prefix('.')?;
-            Some((format!("{}.{table}", to.to_lowercase()), columns))
-        }));
-    }
-    if table
-        .view
-        .as_ref()
-        .is_some_and(|view| mentions_database(&view.select, from))
-    {
-        let said = format!(
-            "view {to}.{} was restored with its original definition, so its references to database {from} \
-             still read from that database",
-            table.name
-        );
-        ctx.warnings.push(WarningLevel::Warning, code::unknown, said);
-    }
-    Ok(())
-}
-
-/// Returns whether the SQL text appears to qualify a name with `database`.
-pub(super) fn mentions_database(text: &str, database: &Name) -> bool {
-    let text = text.to_lowercase().replace('`', "");
-    text.contains(&format!("{}.", database.lower))
 }
 
 /// A kind of constraint whose names must be unique within a database.
@@ -157,7 +128,7 @@ fn free_names(ctx: &mut SessionContext, manifest: &mut Manifest, kind: &Constrai
                      the database",
                     kind.description
                 );
-                ctx.warnings.push(WarningLevel::Warning, code::unknown, message);
+                warn(ctx, message);
                 *old = new;
             }
         }

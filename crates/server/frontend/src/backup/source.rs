@@ -72,13 +72,6 @@ impl RestoreSource {
                 error.message
             ));
         }
-        if backup.with_settings {
-            warnings.push(format!(
-                "accounts, global variables and plan bindings are restored as of the backup at timestamp {}, \
-                 because the binary log does not record them",
-                manifest.snapshot
-            ));
-        }
         disable_past_events(&mut manifest, plan.until, &mut warnings);
         for warning in warnings {
             ctx.warnings.push(WarningLevel::Warning, code::unknown, warning);

@@ -91,10 +91,9 @@ async fn foreign_keys_among_the_recovered_tables_are_restored() {
         INSERT INTO d.p VALUES (1, NULL), (2, NULL); INSERT INTO d.c VALUES (1, 1, NULL), (2, 2, NULL);
         DROP DATABASE d";
     all(s, script).await;
-    let notes = warnings_of(s, "FLASHBACK DATABASE d TO e").await;
+    ok(s, "FLASHBACK DATABASE d TO e").await;
     let clause = "CONSTRAINT `far` FOREIGN KEY (`o`) REFERENCES `test`.`outside` (`id`) ON DELETE SET NULL";
-    assert!(notes.contains(clause) && !notes.contains("ibfk"), "{notes}");
-    ok(s, &format!("ALTER TABLE e.c ADD {clause}")).await;
+    assert!(definition(s, "e.c").await.contains(clause));
     assert_eq!(fails(s, "INSERT INTO e.c VALUES (3, 3, NULL)").await, 1452);
     assert_eq!(fails(s, "UPDATE e.p SET best = 3").await, 1452);
     ok(s, "DELETE FROM e.p WHERE id = 1").await;

@@ -378,41 +378,6 @@ async fn incremental_backup_stores_only_changed_data() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn global_variables_are_backed_up_and_restored_only_with_sys_table() {
-    let (first, second, dir) = (
-        Node::open().await,
-        Node::open().await,
-        tempfile::tempdir().unwrap(),
-    );
-    let (s, other) = (&mut first.session(), &mut second.session());
-    ok(s, "SET GLOBAL group_concat_max_len = 4321").await;
-    let [plain, whole] = ["plain", "whole"].map(|name| uri(dir.path(), name));
-    ok(s, &format!("BACKUP DATABASE * TO {plain}")).await;
-    ok(s, &format!("BACKUP DATABASE * TO {whole} WITH_SYS_TABLE = TRUE")).await;
-    assert_eq!(
-        fails(
-            other,
-            &format!("RESTORE DATABASE * FROM {plain} WITH_SYS_TABLE = TRUE")
-        )
-        .await,
-        8125
-    );
-    for (with, expected) in [("FALSE", "1024"), ("TRUE", "4321")] {
-        ok(
-            other,
-            &format!("RESTORE DATABASE * FROM {whole} WITH_SYS_TABLE = {with}"),
-        )
-        .await;
-        assert_eq!(
-            rows(other, "SELECT @@global.group_concat_max_len").await,
-            [expected]
-        );
-    }
-    first.stop().await;
-    second.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn incremental_backup_does_not_reuse_missing_or_corrupt_objects() {
     let node = Node::open().await;
     let (s, dir) = (&mut node.session(), tempfile::tempdir().unwrap());

@@ -105,10 +105,7 @@ async fn restore_keeps_programs_and_fires_no_trigger() {
 
     sql(a, &format!("RESTORE DATABASE shop TO copy FROM {all}")).await;
     let warnings = sql(a, "SHOW WARNINGS").await.concat();
-    assert!(
-        warnings.contains("copy.sweep was disabled") && warnings.contains("still use that"),
-        "{warnings}"
-    );
+    assert!(warnings.contains("copy.sweep was disabled"), "{warnings}");
     let events = "SELECT EVENT_SCHEMA, STATUS FROM information_schema.EVENTS ORDER BY 1";
     assert_eq!(sql(a, events).await, ["copy|DISABLED", "shop|ENABLED"]);
     sql(a, "INSERT INTO copy.item VALUES (4, '')").await;
@@ -121,7 +118,7 @@ async fn restore_keeps_programs_and_fires_no_trigger() {
     sql(a, &format!("RESTORE TABLE shop.item TO shop.old FROM {all}")).await;
     let names =
         "SELECT TRIGGER_NAME FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_TABLE = 'old' ORDER BY 1";
-    assert_eq!(sql(a, names).await, ["logs_1", "zeroth_1"]);
+    assert_eq!(sql(a, names).await, [""; 0]);
 
     // Routines that have not changed may remain, but a restore does not overwrite one that has.
     let restore = format!("RESTORE DATABASE shop FROM {all}");
@@ -141,7 +138,7 @@ async fn restore_keeps_programs_and_fires_no_trigger() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_a_backup_with_new_kinds_of_objects_is_closed_to_older_releases_and_other_definers() {
+async fn backup_has_the_newest_format_and_its_programs_are_closed_to_other_definers() {
     let (node, directory) = (Node::open().await, tempfile::tempdir().unwrap());
     let a = &mut shop(&node).await;
     let clerk = &mut clerk(&node, a, "RESTORE_ADMIN, FILE").await;
@@ -154,12 +151,12 @@ async fn only_a_backup_with_new_kinds_of_objects_is_closed_to_older_releases_and
     ] {
         sql(a, statement).await;
     }
-    for (database, format, is_allowed) in [
-        ("plain", 2, true),
-        ("words", 3, true),
-        ("own", 3, true),
-        ("routine", 3, false),
-        ("timed", 3, false),
+    for (database, is_allowed) in [
+        ("plain", true),
+        ("words", true),
+        ("own", true),
+        ("routine", false),
+        ("timed", false),
     ] {
         let uri = uri(directory.path(), database);
         sql(
@@ -168,10 +165,7 @@ async fn only_a_backup_with_new_kinds_of_objects_is_closed_to_older_releases_and
         )
         .await;
         let manifest = read(directory.path(), &format!("{database}/backup.manifest"));
-        assert!(
-            manifest.starts_with(&format!("ilmenite backup {format} ")),
-            "{manifest}"
-        );
+        assert!(manifest.starts_with("ilmenite backup 6 "), "{manifest}");
         let restored = try_sql(clerk, &format!("RESTORE DATABASE {database} FROM {uri}")).await;
         assert_eq!(
             restored.err().map(|error| error.code),
@@ -180,13 +174,13 @@ async fn only_a_backup_with_new_kinds_of_objects_is_closed_to_older_releases_and
         );
     }
     let item = uri(directory.path(), "item");
-    sql(a, &format!("BACKUP TABLE shop.item TO {item}")).await;
+    sql(
+        a,
+        &format!("BACKUP TABLE shop.item TO {item}; DROP TABLE shop.item"),
+    )
+    .await;
     assert_eq!(
-        error_code(
-            clerk,
-            &format!("RESTORE TABLE shop.item TO plain.item FROM {item}")
-        )
-        .await,
+        error_code(clerk, &format!("RESTORE TABLE shop.item FROM {item}")).await,
         1227
     );
     node.stop().await;

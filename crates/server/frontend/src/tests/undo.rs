@@ -259,7 +259,6 @@ async fn flashback_database_restores_the_tables_dropped_with_it() {
     let other = format!("FLASHBACK DATABASE other BY JOB {first}");
     assert_eq!(fails(a, &other).await, 8292);
     ok(a, "FLASHBACK SCHEMA d").await;
-    assert!(format!("{:?}", a.warnings.kept()).contains("global temporary tables"));
     assert_eq!(rows(a, "SHOW TABLES FROM d").await, ["later"]);
 
     ok(a, &format!("FLASHBACK DATABASE d BY JOB {first} TO e")).await;
@@ -323,7 +322,7 @@ async fn dropped_and_truncated_tables_can_be_recovered() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn recovered_table_keeps_its_partitions_but_not_its_foreign_keys() {
+async fn recovered_table_keeps_its_partitions() {
     let node = Node::open().await;
     let a = &mut node.session();
     ok(
@@ -341,21 +340,6 @@ async fn recovered_table_keeps_its_partitions_but_not_its_foreign_keys() {
         ["11", "12"]
     );
     ok(a, "ADMIN CHECK TABLE t").await;
-
-    ok(a, "CREATE TABLE p (id INT PRIMARY KEY)").await;
-    ok(
-        a,
-        "CREATE TABLE c (id INT, CONSTRAINT f FOREIGN KEY (id) REFERENCES p (id))",
-    )
-    .await;
-    ok(a, "DROP TABLE c").await;
-    ok(a, "RECOVER TABLE c").await;
-    assert_eq!(a.warnings.count(), 1, "it says so");
-    ok(a, "INSERT INTO c VALUES (7)").await;
-    assert_eq!(
-        fails(a, "ALTER TABLE c ADD FOREIGN KEY (id) REFERENCES p (id)").await,
-        1452
-    );
     node.stop().await;
 }
 

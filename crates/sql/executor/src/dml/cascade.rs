@@ -154,7 +154,8 @@ impl WriteContext<'_> {
     ) -> Result<Option<(Bytes, Timestamp)>> {
         let referral = &table.info().foreign_keys.referred_by[at];
         let key = Vec::from_iter(referenced_columns(table.info(), referral).map(|at| parent[at].clone()));
-        if key.iter().any(Datum::is_null) {
+        // A child that is not pinned is still being recovered, so no transaction can be deleting its rows.
+        if key.iter().any(Datum::is_null) || self.env.pins.pinned(referral.child.table).is_none() {
             return Ok(None);
         }
         let search = ChildRowSearch::new(&table.writer, at, self.child_table(referral)?.info())?;

@@ -411,12 +411,14 @@ fn way_back(kind: Kind) -> DdlStatement {
         table: Some(name(table)),
         job: None,
         to,
+        with_outside_keys: true,
     };
     match kind {
         Kind::FlashedBack => DdlStatement::RecoverDatabase {
             name: Name::new("d"),
             job: None,
             to: Name::new("d"),
+            with_outside_keys: true,
         },
         Kind::Refilled => recover("s", Some(name("r"))),
         _ => recover("r", None),
