@@ -8,3 +8,4 @@ mod paused_builds;
 mod released;
 mod replication;
 mod revision_9d3efb69;
+mod revision_a864b524;

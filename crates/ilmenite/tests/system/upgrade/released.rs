@@ -15,6 +15,7 @@ use crate::support::{Server, admin_check, binary, code, job, number, output, row
 const OF_522E1820: &str = "released-522e1820.tar.zst";
 pub(super) const OF_4ED2B29B: &str = "released-4ed2b29b.tar.zst";
 pub(super) const OF_9D3EFB69: &str = "released-9d3efb69.tar.zst";
+pub(super) const OF_A864B524: &str = "released-a864b524.tar.zst";
 /// The value of `--ship-to` with which the fixture was written.
 const LOG: &str = "file:///proc/self/cwd/log";
 
@@ -140,7 +141,7 @@ async fn check_settings(server: &Server, conn: &mut Conn) {
     for (columns, uses_index) in [("*", false), ("currency", true)] {
         let plan = texts(
             conn,
-            &format!("EXPLAIN SELECT {columns} FROM orders WHERE total = 20"),
+            &format!("EXPLAIN FORMAT = ROW SELECT {columns} FROM orders WHERE total = 20"),
         )
         .await;
         assert_eq!(plan.concat().contains("by_total"), uses_index, "{plan:?}");
@@ -428,7 +429,7 @@ macro_rules! test_each_release {
 pub(super) use test_each_release;
 
 test_each_release! {
-    { from_522e1820: OF_522E1820, from_4ed2b29b: OF_4ED2B29B, from_9d3efb69: OF_9D3EFB69 }
+    { from_522e1820: OF_522E1820, from_4ed2b29b: OF_4ED2B29B, from_9d3efb69: OF_9D3EFB69, from_a864b524: OF_A864B524 }
     data_directory_opens_and_its_jobs_finish,
     interrupted_backup_finishes_and_restores,
     drops_can_be_undone_until_they_expire,

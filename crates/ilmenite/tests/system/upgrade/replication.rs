@@ -10,7 +10,7 @@ use ilmenite_testkit::data_directory;
 
 use super::paused_builds::assert_not_restarted;
 use super::released::{
-    OF_4ED2B29B, OF_9D3EFB69, assert_recorded_results, fixture, resume, start, test_each_release,
+    OF_4ED2B29B, OF_9D3EFB69, OF_A864B524, assert_recorded_results, fixture, resume, start, test_each_release,
 };
 use crate::support::replication::{assert_same_rows, catch_up, follow};
 use crate::support::upgrade::{texts, unpack};
@@ -45,7 +45,8 @@ async fn binary_log_is_served_and_continues_with_the_paused_fulltext_build(archi
             !is_built
         );
         assert_eq!(
-            format!("{:?}", rows(conn, &format!("EXPLAIN {near}")).await).contains("index:place"),
+            format!("{:?}", rows(conn, &format!("EXPLAIN FORMAT = ROW {near}")).await)
+                .contains("index:place"),
             is_built
         );
         admin_check(conn, "branches").await;
@@ -200,7 +201,7 @@ async fn migration_that_was_following_verifies_and_cuts_over(archive: &str) {
 }
 
 test_each_release! {
-    { from_4ed2b29b: OF_4ED2B29B, from_9d3efb69: OF_9D3EFB69 }
+    { from_4ed2b29b: OF_4ED2B29B, from_9d3efb69: OF_9D3EFB69, from_a864b524: OF_A864B524 }
     binary_log_is_served_and_continues_with_the_paused_fulltext_build,
     migration_that_was_copying_verifies_and_cuts_over,
     migration_that_was_following_verifies_and_cuts_over,

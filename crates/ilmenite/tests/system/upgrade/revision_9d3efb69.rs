@@ -4,15 +4,14 @@
 use mysql_async::prelude::Queryable;
 
 use super::released::{
-    OF_9D3EFB69, assert_recorded_results, expected, fixture, fixture_without_data, resume, start,
-    time_between_marks, uri,
+    OF_9D3EFB69, OF_A864B524, assert_recorded_results, expected, fixture, fixture_without_data, resume,
+    start, test_each_release, time_between_marks, uri,
 };
 use crate::support::upgrade::texts;
 use crate::support::{admin_check, number, run};
 
-#[tokio::test(flavor = "multi_thread")]
-async fn deltas_and_search_indexes_stay_consistent_with_new_writes() {
-    let mut server = fixture(OF_9D3EFB69, &[]);
+async fn deltas_and_search_indexes_stay_consistent_with_new_writes(release: &str) {
+    let mut server = fixture(release, &[]);
     let conn = &mut start(&mut server).await;
     run(conn, "UPDATE atlas.documents SET views = views + 10").await;
     let documents =
@@ -40,16 +39,17 @@ async fn deltas_and_search_indexes_stay_consistent_with_new_writes() {
         (tables[0], nearby, "index:by_place", ["460", "2000"]),
     ] {
         let query = format!("SELECT id FROM {table} {clause}");
-        let plan = texts(conn, &format!("EXPLAIN {query}")).await.concat();
+        let plan = texts(conn, &format!("EXPLAIN FORMAT = ROW {query}"))
+            .await
+            .concat();
         assert!(plan.contains(operator), "{query}: {plan}");
         assert_eq!(texts(conn, &query).await, ids, "{query}");
         admin_check(conn, table).await;
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn changes_can_be_undone_until_they_expire() {
-    let mut server = fixture(OF_9D3EFB69, &[]);
+async fn changes_can_be_undone_until_they_expire(release: &str) {
+    let mut server = fixture(release, &[]);
     let conn = &mut start(&mut server).await;
     let jobs = expected(&server, "undoable-jobs");
     // The fixture has the longest undo window, which is one year.
@@ -72,9 +72,8 @@ async fn changes_can_be_undone_until_they_expire() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn archived_binary_log_restores_to_a_time_and_to_its_end() {
-    let mut server = fixture_without_data(OF_9D3EFB69);
+async fn archived_binary_log_restores_to_a_time_and_to_its_end(release: &str) {
+    let mut server = fixture_without_data(release);
     let conn = &mut start(&mut server).await;
     let (archive, time) = (uri(&server, "archive"), time_between_marks(&server));
     run(
@@ -94,9 +93,8 @@ async fn archived_binary_log_restores_to_a_time_and_to_its_end() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn archived_binary_log_continues_without_a_gap() {
-    let mut server = fixture(OF_9D3EFB69, &["--log-bin"]);
+async fn archived_binary_log_continues_without_a_gap(release: &str) {
+    let mut server = fixture(release, &["--log-bin"]);
     let conn = &mut start(&mut server).await;
     run(conn, "INSERT INTO ledger.entries VALUES (4, 'forty')").await;
     run(conn, "STOP BACKUP LOGS").await;
@@ -111,4 +109,12 @@ async fn archived_binary_log_continues_without_a_gap() {
         ["1|eleven", "3|30", "4|forty"]
     );
     admin_check(conn, "latest").await;
+}
+
+test_each_release! {
+    { from_9d3efb69: OF_9D3EFB69, from_a864b524: OF_A864B524 }
+    deltas_and_search_indexes_stay_consistent_with_new_writes,
+    changes_can_be_undone_until_they_expire,
+    archived_binary_log_restores_to_a_time_and_to_its_end,
+    archived_binary_log_continues_without_a_gap,
 }
