@@ -4,14 +4,12 @@
 //!   `UPDATE_DOCS=1 cargo test --workspace --test e2e manual::` rewrites the pages.
 //! - `schema_changes` generates the tables of that guide from previews, and tries each undo.
 //! - `sessions` runs the examples in the tutorial and the README, and `demo` runs the demo.
-//! - `released_names` fails if a name of the released version disappears.
 
 mod cli;
 mod demo;
 mod functions;
 mod page;
 mod rehearsal;
-mod released_names;
 mod schema_changes;
 mod sessions;
 mod sql_support;

@@ -124,12 +124,7 @@ impl<'a> ExprBuilder<'a> {
 
     fn node(&mut self, ast: &Ast) -> Result<Expr> {
         match ast {
-            Ast::Column(column) => self.column(&column.into()).map_err(|error| {
-                match column.is_keyword && error.code == ilmenite_error::code::unknown_column {
-                    true => Error::syntax(format!("near '{}'", column.name)),
-                    false => error,
-                }
-            }),
+            Ast::Column(column) => self.column(&column.into()),
             Ast::Literal(value) => self.value(value),
             Ast::Introduced { charset, literal } => self.introduced(charset, literal),
             Ast::Temporal { kind, text } => self.temporal(*kind, text.as_bytes()),

@@ -7,7 +7,7 @@ use ilmenite_fulltext::SearchMode;
 use ilmenite_kernel::compare::Comparer;
 use ilmenite_kernel::context::SubqueryId;
 use ilmenite_kernel::types;
-use ilmenite_parser::sql::{ColumnRef, Over, Query, Window};
+use ilmenite_parser::sql::{ColumnRef, Over, Query, Span, Window};
 use ilmenite_types::FieldType;
 
 use crate::agg::call::AggregateCall;
@@ -20,6 +20,7 @@ pub struct ColumnName<'a> {
     pub schema: Option<&'a str>,
     pub table: Option<&'a str>,
     pub column: &'a str,
+    pub span: Span,
 }
 
 impl<'a> From<&'a ColumnRef> for ColumnName<'a> {
@@ -28,6 +29,7 @@ impl<'a> From<&'a ColumnRef> for ColumnName<'a> {
             schema: column.database.as_deref(),
             table: column.table.as_deref(),
             column: &column.name,
+            span: column.span,
         }
     }
 }

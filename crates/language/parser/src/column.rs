@@ -340,9 +340,8 @@ pub(crate) fn data_type(c: &mut Cursor) -> Parse<DataType> {
                 }
                 c.expect(Symbol::RParen)?;
             } else if found.name == TypeName::Varchar || found.name == TypeName::Varbinary {
-                // VARCHAR and VARBINARY require a length, so a missing length is a syntax error. Released
-                // versions accepted that in JSON_TABLE.
-                c.require(c.mode.stored)?;
+                // VARCHAR and VARBINARY require a length. Earlier releases did not require one in JSON_TABLE.
+                c.require(c.is_old())?;
                 found.length = Some(1);
             }
         }

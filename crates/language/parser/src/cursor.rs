@@ -1,7 +1,5 @@
 //! The token cursor, with the parsing primitives that the whole grammar uses. It only moves forward.
 
-use std::cell::OnceCell;
-use std::collections::HashMap;
 use std::ops::Range;
 
 use ilmenite_error::Error;
@@ -58,11 +56,9 @@ pub(crate) struct Cursor<'t> {
     pub mode: LexMode,
     pub lexed: &'t Lexed<'t>,
     pub facts: StatementFacts,
-    /// The column names in a stored text, which `grammar::legacy` collects on first use.
-    pub legacy_names: OnceCell<HashMap<String, Option<String>>>,
+    /// While `stored_text` migrates the text, the parts to replace, in the order of the text.
+    pub replacements: Option<Vec<(Span, String)>>,
     pub source: SourceClauses,
-    /// Whether this is the second attempt at a statement that MySQL's grammar rejects.
-    is_retry: bool,
     /// The tokens from the start of the text to the next semicolon.
     visible: &'t [Lexeme<'t>],
     at: usize,
@@ -78,9 +74,8 @@ impl<'t> Cursor<'t> {
             mode,
             lexed,
             facts: StatementFacts::default(),
-            legacy_names: OnceCell::new(),
+            replacements: None,
             source: SourceClauses::default(),
-            is_retry: false,
             visible: &[],
             at: 0,
             nesting: 0,
@@ -90,26 +85,33 @@ impl<'t> Cursor<'t> {
         cursor
     }
 
-    /// Returns a cursor for a second attempt from the token `at`, which also accepts released syntax.
-    pub(crate) fn for_retry(&self, at: usize, mode: LexMode) -> Self {
-        let mut cursor = Cursor::new(self.text, self.lexed, mode);
-        (cursor.at, cursor.is_retry) = (at, true);
-        cursor.find_semicolon();
-        cursor
-    }
-
-    /// Continues after the tokens that the cursor of a second attempt has consumed.
-    pub(crate) fn resume_after(&mut self, retry: Self) {
-        *self = Cursor {
-            is_retry: false,
-            ..retry
-        };
-    }
-
-    /// Returns whether the syntax of other dialects, which released versions accepted, is allowed.
+    /// Returns whether an earlier release stored the text, so that it may contain `grammar::old_syntax`.
     #[inline]
-    pub(crate) fn allows_legacy(&self) -> bool {
-        self.mode.stored || self.is_retry
+    pub(crate) fn is_old(&self) -> bool {
+        self.replacements.is_some()
+    }
+
+    /// Works like `words`, but only in the text of an earlier release.
+    #[inline]
+    pub(crate) fn old_words(&mut self, words: &[&str]) -> bool {
+        self.is_old() && self.words(words)
+    }
+
+    /// Records a replacement for the consumed text from the byte offset `start` on. It supersedes those inside.
+    pub(crate) fn replace_from(&mut self, start: usize, mut replacement: String) {
+        let span = self.span_from(start);
+        // The replacement must not merge with a neighbour, such as the keyword in `RETURN'a' NOT NULL`.
+        let is_word = |byte: &u8| byte.is_ascii_alphanumeric();
+        if self.text[..start].last().is_some_and(is_word) {
+            replacement.insert(0, ' ');
+        }
+        if self.text.get(span.end).is_some_and(is_word) {
+            replacement.push(' ');
+        }
+        if let Some(replacements) = &mut self.replacements {
+            replacements.truncate(replacements.partition_point(|(inside, _)| inside.start < start));
+            replacements.push((span, replacement));
+        }
     }
 
     fn find_semicolon(&mut self) {
@@ -375,6 +377,9 @@ impl<'t> Cursor<'t> {
 
     /// Parses an identifier. A reserved word must be quoted.
     pub(crate) fn identifier(&mut self) -> Parse<String> {
+        if let Some(name) = crate::grammar::old_syntax::identifier(self) {
+            return Ok(name);
+        }
         self.take(|token| {
             token
                 .identifier()

@@ -8,19 +8,15 @@
 //! No rule backtracks. An opening parenthesis may begin a query, an expression or a join, so its content is
 //! parsed first, and the token after the first operand decides whether a query continues.
 //!
-//! The grammar accepts three kinds of syntax:
-//!
-//! 1. MySQL's.
-//! 2. Extensions, which released versions executed with their evident meaning. Comments mark each of them.
-//! 3. Syntax that released versions accepted but ignored. Most of it is in `legacy`. It is allowed in stored
-//!    text, and in a second attempt at a statement that has failed to parse, which then raises a warning.
+//! The grammar accepts MySQL's syntax, and a few extensions that comments mark. `old_syntax` has the rules that apply
+//! only while `stored_text` migrates the text of an earlier release.
 
 mod call;
 mod cast;
 mod dml;
 mod json;
-mod legacy;
 mod name;
+pub(crate) mod old_syntax;
 mod operand;
 mod operator;
 mod query;
@@ -31,11 +27,37 @@ mod window;
 
 use ilmenite_error::Error;
 
-use crate::cursor::Parse;
-pub(crate) use dml::{starts_statement, statement};
-pub(crate) use name::{alias, column_ref, variable_name};
-pub(crate) use operand::{operand, value};
+use crate::cursor::{Cursor, Parse};
+use crate::sql::{ColumnRef, Expr, Statement};
+use crate::stored_text::respelled;
+pub(crate) use dml::starts_statement;
+pub(crate) use name::{alias, variable_name};
 pub(crate) use query::{QueryOwner, query_text, starts_query};
+
+/// Parses a query or a DML statement. The variables of an INTO clause are left in `c.facts`.
+pub(crate) fn statement(c: &mut Cursor) -> Parse<Box<Statement>> {
+    respelled(c, dml::statement)
+}
+
+/// Parses the value of an assignment: an expression or DEFAULT.
+pub(crate) fn value(c: &mut Cursor) -> Parse<Expr> {
+    respelled(c, operand::value)
+}
+
+pub(crate) fn operand(c: &mut Cursor) -> Parse<Expr> {
+    respelled(c, operand::operand)
+}
+
+pub(crate) fn column_ref(c: &mut Cursor) -> Parse<ColumnRef> {
+    respelled(c, name::column_ref)
+}
+
+impl Cursor<'_> {
+    /// Parses an expression in a statement other than a query or DML.
+    pub(crate) fn expr(&mut self) -> Parse<Expr> {
+        respelled(self, operator::expr)
+    }
+}
 
 fn unsupported<T>(what: &str) -> Parse<T> {
     Err(Error::not_supported_yet(what).into())

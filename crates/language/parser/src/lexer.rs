@@ -25,14 +25,27 @@ pub struct LexMode {
     pub pipes_as_concat: bool,
     pub real_as_float: bool,
     pub high_not_precedence: bool,
-    /// Whether the text comes from the catalog. It may then contain syntax that released versions accepted.
-    pub stored: bool,
     /// The replication source whose log has the text, if any.
     pub source: Option<SourceDialect>,
     /// The client's character set, if statements in it need conversion to UTF-8. The text has already been
     /// converted ([`Charset::decode_statement`]). A literal that is not valid text, or that has an introducer
     /// as in `_binary'…'`, is converted back to the bytes that the client sent.
     pub charset: Option<&'static Charset>,
+}
+
+impl LexMode {
+    /// Returns the mode for UTF-8 text under these bits of `sql_mode`, which have MySQL's numbering.
+    pub fn of_sql_mode(bits: u64) -> LexMode {
+        let has = |bit: u32| bits & (1 << bit) != 0;
+        LexMode {
+            real_as_float: has(0),
+            pipes_as_concat: has(1),
+            ansi_quotes: has(2),
+            no_backslash_escapes: has(20),
+            high_not_precedence: has(29),
+            ..LexMode::default()
+        }
+    }
 }
 
 /// A lexical error at a byte offset in the text.
@@ -293,15 +306,6 @@ impl<'a> Lexer<'a> {
                 while self.peek(0).is_ascii_digit() {
                     self.at += 1;
                 }
-                // MySQL reads `1e1a` as a number and an alias, but released versions read it as a name.
-                let word = self.text[self.at..]
-                    .split(|byte| !is_word_byte(*byte))
-                    .next()
-                    .unwrap_or_default();
-                is_number = word.is_empty()
-                    || Reserved::find(&lossy(word)).is_some()
-                    || sign == 1
-                    || self.text[whole_part_end] == b'.';
             } else if self.at == whole_part_end {
                 is_number = false;
             }

@@ -20,6 +20,7 @@
 //! - `digest` fingerprints statements that differ only in their literals, and `template` replaces literals
 //!   with `?` without parsing.
 //! - `source_tokens` exposes the tokens to replication, and `source_dialect` parses its sources' own clauses.
+//! - `stored_text` migrates the views and programs of earlier releases to the current syntax.
 //! - `secrets` masks passwords and credentials in statement text, and `literal` extracts the value of a
 //!   literal expression.
 //!
@@ -73,6 +74,7 @@ mod source_tokens;
 pub mod sql;
 mod statement;
 mod stored_programs;
+mod stored_text;
 mod syntax_error;
 mod template;
 #[cfg(test)]
@@ -103,6 +105,7 @@ use parsed::bare;
 pub use source_clauses::{SourceClauses, SourceDialect};
 pub use source_dialect::parse_source;
 pub use source_tokens::{SourceToken, SourceTokenKind, own_function_in, source_tokens};
+pub use stored_text::{upgraded_body, upgraded_query};
 use syntax_error::{failure_error, parse_with, syntax_error};
 pub use template::Template;
 
@@ -141,7 +144,7 @@ fn parse_within(text: &[u8], mode: LexMode, held: &mut MemoryReservation) -> Res
     let mut statements = Vec::with_capacity(1);
     loop {
         let starts = (c.taken_to(), c.offset());
-        let mut parsed = match parse_or_retry(c).map_err(|failure| failure_error(failure, text)) {
+        let mut parsed = match parse_next(c).map_err(|failure| failure_error(failure, text)) {
             Ok(parsed) => parsed,
             Err(error) if statements.is_empty() => return Err(error),
             Err(error) => {
@@ -169,30 +172,8 @@ pub fn is_incomplete(text: &[u8], mode: LexMode) -> bool {
     let Ok(lexed) = lexer::tokenize(text, mode, &mut || true) else {
         return false;
     };
-    let mut c = Cursor::new(text, &lexed, mode);
-    let parsed = parse_next(&mut c).or_else(|failure| match failure {
-        cursor::ParseFailure::At(offset) if offset < text.len() => parse_next(&mut c.for_retry(0, mode)),
-        other => Err(other),
-    });
+    let parsed = parse_next(&mut Cursor::new(text, &lexed, mode));
     matches!(parsed, Err(cursor::ParseFailure::At(offset)) if offset >= text.len())
-}
-
-/// Parses the statement at the cursor. After a syntax error, it tries again with the syntax that released
-/// versions accepted. If that succeeds, the error becomes a warning.
-fn parse_or_retry(c: &mut Cursor) -> Parse<Option<ParsedStatement>> {
-    let (first, mode) = (c.index(), c.mode);
-    match parse_next(c) {
-        Err(cursor::ParseFailure::At(offset)) if !mode.stored => {
-            let mut retry = c.for_retry(first, mode);
-            let Ok(Some(mut parsed)) = parse_next(&mut retry) else {
-                return Err(cursor::ParseFailure::At(offset));
-            };
-            c.resume_after(retry);
-            parsed.warnings.push(syntax_error(c.text, offset));
-            Ok(Some(parsed))
-        }
-        other => other,
-    }
 }
 
 /// Parses the statement at the cursor. A lone comment does nothing, and white space alone is not a statement.
@@ -220,11 +201,7 @@ pub fn parse_roles(text: &str) -> Result<Vec<AccountName>> {
 
 /// Parses an expression from its text in the catalog.
 pub fn parse_expression(text: &str) -> Result<sql::Expr> {
-    let mode = LexMode {
-        stored: true,
-        ..LexMode::default()
-    };
-    parse_with(text, mode, grammar::value)
+    parse_with(text, LexMode::default(), grammar::value)
 }
 
 /// Parses a text that must contain exactly one statement. Fails with error 1064 if it contains several.

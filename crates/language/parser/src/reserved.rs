@@ -5,22 +5,13 @@ use std::sync::LazyLock;
 
 use ahash::RandomState;
 
-/// The reserved words that released versions accepted as identifiers in every position.
-const TOLERATED: &str = "\
-    ACCESSIBLE DAY_HOUR DAY_MICROSECOND DAY_MINUTE DAY_SECOND DUAL ENCLOSED EXIT HOUR_MICROSECOND \
-    HOUR_MINUTE HOUR_SECOND INFILE INT1 INT3 IO_AFTER_GTIDS IO_BEFORE_GTIDS ITERATE LEAVE LINEAR LOOP \
-    MASTER_BIND MASTER_SSL_VERIFY_SERVER_CERT MIDDLEINT MINUTE_MICROSECOND MINUTE_SECOND OPTIONALLY \
-    OUTFILE READ_WRITE REPEAT RESIGNAL SECOND_MICROSECOND SIGNAL SSL STARTING UNDO UTC_DATE UTC_TIME \
-    UTC_TIMESTAMP VARCHARACTER YEAR_MONTH ZEROFILL";
-
 /// An upper bound on the length of a keyword.
 const MAX_KEYWORD_BYTES: usize = 32;
 
 static BY_NAME: LazyLock<HashMap<&[u8], Reserved, RandomState>> = LazyLock::new(|| {
-    let entries = (0..).zip(RESERVED).map(|(index, word)| {
-        let is_tolerated = TOLERATED.split(' ').any(|tolerated| tolerated == *word);
-        (word.as_bytes(), Reserved { index, is_tolerated })
-    });
+    let entries = (0..)
+        .zip(RESERVED)
+        .map(|(index, word)| (word.as_bytes(), Reserved { index }));
     entries.collect()
 });
 
@@ -28,7 +19,6 @@ static BY_NAME: LazyLock<HashMap<&[u8], Reserved, RandomState>> = LazyLock::new(
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Reserved {
     index: u16,
-    is_tolerated: bool,
 }
 
 impl Reserved {
@@ -38,11 +28,6 @@ impl Reserved {
 
     pub(crate) fn as_str(self) -> &'static str {
         RESERVED[usize::from(self.index)]
-    }
-
-    /// Returns whether the word may be an identifier without quotes, unlike in MySQL.
-    pub(crate) fn is_tolerated(self) -> bool {
-        self.is_tolerated
     }
 }
 
@@ -217,8 +202,6 @@ pub(crate) const RESERVED: &[&str] = &[
     "LONGTEXT",
     "LOOP",
     "LOW_PRIORITY",
-    "MASTER_BIND",
-    "MASTER_SSL_VERIFY_SERVER_CERT",
     "MATCH",
     "MAXVALUE",
     "MEDIUMBLOB",

@@ -5,11 +5,11 @@ use ilmenite_error::Result;
 
 use crate::ast::Statement;
 use crate::cursor::{Cursor, Parse};
-use crate::lexer::{LexMode, tokenize};
+use crate::lexer::{LexMode, lossy, tokenize};
 use crate::source_clauses::{SourceClauses, SourceDialect};
-use crate::syntax_error::{failure_error, syntax_error};
+use crate::syntax_error::{failure_error, parse_with, syntax_error};
 use crate::token::Token;
-use crate::{statement, stored_programs};
+use crate::{statement, stored_programs, stored_text};
 
 /// Parses one statement in the dialect `mode.source`. After a failure, the clauses are those before the error.
 pub fn parse_source(text: &[u8], mode: LexMode) -> (Result<Statement>, SourceClauses) {
@@ -19,11 +19,12 @@ pub fn parse_source(text: &[u8], mode: LexMode) -> (Result<Statement>, SourceCla
     };
     let mut c = Cursor::new(text, &lexed, mode);
     let parsed = logged_statement(&mut c).map_err(|failure| failure_error(failure, text));
-    // The log of another Ilmenite server can have the syntax that it accepts with a warning.
-    if parsed.is_err() && mode.source != Some(SourceDialect::Mariadb) {
-        let mut retry = c.for_retry(0, mode);
-        if let Ok(statement) = logged_statement(&mut retry) {
-            return (Ok(statement), retry.source);
+    // The stored log of an earlier release has the text of its views and programs.
+    if parsed.is_err() && mode.source == Some(SourceDialect::Ilmenite) {
+        let text = lossy(text);
+        let upgraded = stored_text::upgraded(&text, mode, |c| logged_statement(c).map(drop));
+        if let Ok(statement) = parse_with(&upgraded, mode, logged_statement) {
+            return (Ok(statement), SourceClauses::default());
         }
     }
     (parsed, c.source)

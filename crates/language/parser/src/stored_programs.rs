@@ -25,7 +25,7 @@ use crate::ast::{Call, Ddl, ProgramDdl, ProgramKind, ShowTarget, Statement};
 use crate::cursor::{Cursor, Parse};
 use crate::token::{Lexeme, Symbol, Token};
 
-pub(crate) use body::parse_definition;
+pub(crate) use body::{parse_body, parse_definition};
 
 const KINDS: [ProgramKind; 4] = [
     ProgramKind::Procedure,
@@ -74,13 +74,6 @@ fn program_kind(c: &mut Cursor) -> Option<ProgramKind> {
 pub(crate) fn routine_kind(c: &mut Cursor) -> Option<ProgramKind> {
     let kinds = [ProgramKind::Procedure, ProgramKind::Function];
     kinds.into_iter().find(|kind| c.word(kind.as_str()))
-}
-
-/// Parses the name of a parameter, variable, condition, cursor or label. `Cursor::identifier` tolerates some
-/// reserved words, but a dump of a program with such a name could not be loaded into MySQL.
-fn declared_name(c: &mut Cursor) -> Parse<String> {
-    c.require(c.peek().reserved().is_empty())?;
-    c.identifier()
 }
 
 pub(crate) fn call(c: &mut Cursor) -> Parse<Statement> {

@@ -112,7 +112,7 @@ impl Token<'_> {
     /// Works like `name`, but excludes the words that must be quoted.
     pub(crate) fn identifier(&self) -> Option<&str> {
         match self {
-            Token::Word(_, Some(word)) if !word.is_tolerated() => None,
+            Token::Word(_, Some(_)) => None,
             other => other.name(),
         }
     }

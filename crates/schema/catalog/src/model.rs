@@ -19,6 +19,7 @@ mod repartitioning;
 mod retained;
 mod routine;
 mod sequence;
+mod stored_text;
 mod temporary;
 mod transition;
 mod trigger;
@@ -479,7 +480,11 @@ pub struct TableInfo {
     #[serde(rename = "ilmenite_options", default, skip_serializing_if = "Vec::is_empty")]
     pub options: Vec<(String, String)>,
     /// The view definition, if this object is a view.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(
+        default,
+        deserialize_with = "stored_text::view",
+        skip_serializing_if = "Option::is_none"
+    )]
     pub view: Option<Box<ViewInfo>>,
     /// The sequence definition, if this object is a sequence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -531,7 +536,12 @@ pub struct TableInfo {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ilmenite_byte_order: bool,
     /// The table's triggers. Those with the same timing and event fire in this order.
-    #[serde(rename = "ilmenite_triggers", default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(
+        rename = "ilmenite_triggers",
+        default,
+        deserialize_with = "stored_text::triggers",
+        skip_serializing_if = "Vec::is_empty"
+    )]
     pub triggers: Vec<TriggerInfo>,
     #[serde(flatten)]
     pub foreign_keys: ForeignKeys,

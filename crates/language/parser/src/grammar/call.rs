@@ -3,13 +3,13 @@
 use std::ops::RangeInclusive;
 
 use super::cast::{cast, cast_end, cast_to, convert, using_charset};
-use super::name::{any_name, is_at_name, name};
+use super::name::{any_name, name};
 use super::operand::{is_string_literal, literal, time_unit};
 use super::operator::{Precedence, expr, interval_or_expr, tighter_than};
 use super::query::order_by;
 use super::select::star;
 use super::window::over;
-use super::{json, legacy, unsupported};
+use super::{json, old_syntax, unsupported};
 use crate::cursor::{Cursor, Parse};
 use crate::reserved::Uppercase;
 use crate::sql::{CastType, Expr, Function, TrimSide};
@@ -28,12 +28,9 @@ enum FunctionKind {
 fn signature(name: &str) -> Option<(FunctionKind, RangeInclusive<usize>)> {
     use FunctionKind::*;
     Some(match name {
-        // `COUNT()` is an extension.
-        "COUNT" => (Aggregate, 0..=1),
-        "AVG" | "BIT_AND" | "BIT_OR" | "BIT_XOR" | "JSON_ARRAYAGG" | "MAX" | "MIN" | "STD" | "STDDEV"
-        | "STDDEV_POP" | "STDDEV_SAMP" | "ST_COLLECT" | "SUM" | "VARIANCE" | "VAR_POP" | "VAR_SAMP" => {
-            (Aggregate, 1..=1)
-        }
+        "AVG" | "BIT_AND" | "BIT_OR" | "BIT_XOR" | "COUNT" | "JSON_ARRAYAGG" | "MAX" | "MIN" | "STD"
+        | "STDDEV" | "STDDEV_POP" | "STDDEV_SAMP" | "ST_COLLECT" | "SUM" | "VARIANCE" | "VAR_POP"
+        | "VAR_SAMP" => (Aggregate, 1..=1),
         "JSON_OBJECTAGG" => (Aggregate, 2..=2),
         "GROUP_CONCAT" => (Aggregate, 1..=MANY),
         "CUME_DIST" | "DENSE_RANK" | "PERCENT_RANK" | "RANK" | "ROW_NUMBER" => (Window, 0..=0),
@@ -144,8 +141,7 @@ pub(super) fn call(c: &mut Cursor) -> Parse<Expr> {
     }
     let signature = signature(upper);
     if signature.is_none() && token.identifier().is_none() {
-        // Released versions called a stored function with a reserved name even without quotes.
-        c.require(c.mode.stored || (c.allows_legacy() && is_at_name(c)))?;
+        c.require(c.is_old())?;
         function.quoted = function.database.is_none();
     }
     function.name = any_name(c)?;
@@ -158,13 +154,12 @@ pub(super) fn call(c: &mut Cursor) -> Parse<Expr> {
         FunctionKind::Aggregate => aggregate_arguments(c, &mut function, upper, counts)?,
         _ => function.args = arguments(c, counts)?,
     }
-    // As an extension, TRY_CAST and SAFE_CAST are CAST, which does not fail on an invalid value either.
-    if matches!(upper, "TRY_CAST" | "SAFE_CAST") && function.args.len() == 1 && c.word("AS") {
+    if matches!(upper, "TRY_CAST" | "SAFE_CAST") && function.args.len() == 1 && c.old_words(&["AS"]) {
         let cast = cast_end(c, function.args.remove(0))?;
         return c.expect(Symbol::RParen).map(|()| cast);
     }
     c.expect(Symbol::RParen)?;
-    legacy::after_call(c)?;
+    old_syntax::after_call(c)?;
     if kind != FunctionKind::Scalar {
         window_options(c, upper)?;
         function.over = c.after("OVER", over)?;
@@ -177,12 +172,7 @@ fn arguments(c: &mut Cursor, counts: RangeInclusive<usize>) -> Parse<Vec<Expr>> 
     let mut args = Vec::new();
     let mut more = *counts.end() > 0 && !c.peek_symbol(Symbol::RParen);
     while more {
-        // As an extension, ALL may precede the first argument.
-        // Ignoring the DISTINCT of `SUM(ALL DISTINCT a)` would give a wrong answer.
-        let is_repeated = c.lexed.tokens[c.index() - 1]
-            .token
-            .is_any_word(&["ALL", "DISTINCT"]);
-        if c.mode.stored || (c.allows_legacy() && !is_repeated) || (args.is_empty() && c.peek_word("ALL")) {
+        if c.is_old() {
             c.any_word(&["ALL", "DISTINCT"]);
         }
         args.push(expr(c)?);
@@ -208,7 +198,11 @@ fn aggregate_arguments(
     let has_all = c.word("ALL");
     c.require(!has_all || !(c.peek_symbol(Symbol::RParen) || c.peek_word("ALL")))?;
     function.args = match name {
-        "COUNT" if (!function.distinct || c.mode.stored) && star(c) => Vec::new(),
+        "COUNT" if c.is_old() && (star(c) || c.peek_symbol(Symbol::RParen)) => {
+            function.distinct = false;
+            Vec::new()
+        }
+        "COUNT" if !function.distinct && star(c) => Vec::new(),
         "COUNT" if function.distinct => c.list(expr)?,
         "JSON_OBJECTAGG" => {
             let key = expr(c)?;
@@ -250,13 +244,13 @@ fn date_arithmetic(c: &mut Cursor, name: &str, needs_interval: bool) -> Parse<Ex
 }
 
 fn get_format(c: &mut Cursor) -> Parse<Expr> {
-    // As an extension, the type may be a string.
+    // TiDB prints the type as a string.
     if c.peek_string() || json::is_at_introducer(c) {
         return Ok(Expr::call("GET_FORMAT", arguments(c, 2..=2)?));
     }
     let kind = match c.any_word(&["DATE", "TIME", "DATETIME", "TIMESTAMP"]) {
         Some(kind) => kind,
-        None if c.allows_legacy() => any_name(c).map(|_| "DATETIME")?,
+        None if c.is_old() => any_name(c).map(|_| "DATETIME")?,
         None => return c.stop(),
     };
     Ok(Expr::GetFormat {
@@ -272,7 +266,7 @@ fn substring(c: &mut Cursor, name: &str) -> Parse<Expr> {
         if c.comma() || c.word(word) {
             args.push(expr(c)?);
         }
-        c.require(args.len() > 1 || c.mode.stored)?;
+        c.require(args.len() > 1 || c.is_old())?;
     }
     Ok(Expr::call(name, args))
 }

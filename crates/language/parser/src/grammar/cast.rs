@@ -158,7 +158,7 @@ pub(super) fn cast_type(c: &mut Cursor) -> Parse<CastType> {
         }
         "FLOAT" | "FLOAT4" => match length(c)?.unwrap_or(0) {
             0..=FLOAT_BITS => CastType::Float,
-            bits if bits <= DOUBLE_BITS || c.allows_legacy() => CastType::Double,
+            bits if bits <= DOUBLE_BITS || c.is_old() => CastType::Double,
             bits => return Err(Error::too_big_precision(bits, "CAST", DOUBLE_BITS).into()),
         },
         _ => CastType::Json,

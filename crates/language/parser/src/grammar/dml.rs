@@ -1,10 +1,10 @@
 //! Parses INSERT, REPLACE, UPDATE and DELETE.
 
-use super::legacy;
-use super::name::{column_list, column_ref, listed_column, name, starred_table_name};
+use super::name::{column_list, column_ref, name, starred_table_name};
+use super::old_syntax;
 use super::operand::value;
 use super::operator::expr;
-use super::query::{QueryOwner, limit_value, order_by, query, query_with, row_limit, starts_query, with};
+use super::query::{QueryOwner, limit_value, order_by, query, query_with, starts_query, with};
 use super::rows::insert_rows;
 use super::select::hints;
 use super::table::{named_table, partitions, table_ref};
@@ -19,8 +19,7 @@ pub(crate) fn starts_statement(c: &Cursor) -> bool {
         || matches!(c.peek().reserved(), "INSERT" | "REPLACE" | "UPDATE" | "DELETE")
 }
 
-/// Parses a query or a DML statement. The variables of an INTO clause are left in `c.facts`.
-pub(crate) fn statement(c: &mut Cursor) -> Parse<Box<Statement>> {
+pub(super) fn statement(c: &mut Cursor) -> Parse<Box<Statement>> {
     c.nested(|c| {
         let with = c.after("WITH", with)?;
         Ok(Box::new(match c.peek().reserved() {
@@ -32,12 +31,11 @@ pub(crate) fn statement(c: &mut Cursor) -> Parse<Box<Statement>> {
     })
 }
 
-/// Parses IGNORE and modifiers that InnoDB also disregards, and returns whether IGNORE is present. As extensions, their
-/// order is free and IGNORE may be written as OR IGNORE.
-fn modifiers(c: &mut Cursor, for_myisam: &[&'static str], takes_or: bool) -> bool {
+/// Parses IGNORE and modifiers that InnoDB also disregards, in any order, and returns whether IGNORE is present.
+fn modifiers(c: &mut Cursor, for_myisam: &[&'static str]) -> bool {
     let mut ignore = false;
     loop {
-        if c.word("IGNORE") || takes_or && c.words(&["OR", "IGNORE"]) {
+        if c.word("IGNORE") {
             ignore = true;
         } else if c.any_word(for_myisam).is_none() {
             return ignore;
@@ -55,17 +53,16 @@ fn assignment(c: &mut Cursor) -> Parse<Assignment> {
 }
 
 fn insert(c: &mut Cursor) -> Parse<Box<Insert>> {
-    // `INSERT [OR] REPLACE` and `INSERT OR IGNORE` are extensions.
-    c.word("INSERT");
-    let replace = c.word("REPLACE") || c.words(&["OR", "REPLACE"]);
+    let mut replace = c.any_word(&["INSERT", "REPLACE"]) == Some("REPLACE")
+        || c.old_words(&["REPLACE"])
+        || c.old_words(&["OR", "REPLACE"]);
     while let Some(word) = c.any_word(&["LOW_PRIORITY", "HIGH_PRIORITY", "DELAYED"]) {
         // Priorities apply only to storage engines that lock whole tables.
         if word == "DELAYED" {
             c.ignore(word);
         }
     }
-    let ignore = c.word("IGNORE") || c.words(&["OR", "IGNORE"]);
-    legacy::conflict_action(c)?;
+    let ignore = c.word("IGNORE") | old_syntax::conflict_action(c)?;
     c.word("INTO");
     let mut table = named_table(c)?;
     let (columns, source) = if c.word("SET") {
@@ -84,12 +81,11 @@ fn insert(c: &mut Cursor) -> Parse<Box<Insert>> {
     } else {
         let has_columns = c.peek_symbol(Symbol::LParen) && !starts_query(c);
         let columns = if has_columns {
-            c.parenthesized_list(true, listed_column)?
+            c.parenthesized_list(true, column_ref)?
         } else {
             Vec::new()
         };
-        // As an extension, PARTITION may follow the columns.
-        if table.partitions.is_empty() {
+        if c.is_old() && table.partitions.is_empty() {
             table.partitions = partitions(c)?;
         }
         match c.any_word(&["VALUES", "VALUE"]) {
@@ -98,7 +94,7 @@ fn insert(c: &mut Cursor) -> Parse<Box<Insert>> {
         }
     };
     let (mut row_alias, mut on_duplicate) = (None, Vec::new());
-    if !replace || c.allows_legacy() {
+    if !replace || c.is_old() {
         let ends_with_rows = match &source {
             InsertSource::Query(query) => matches!(query.body, QueryBody::Parenthesized(_)),
             InsertSource::Rows { .. } => true,
@@ -114,6 +110,9 @@ fn insert(c: &mut Cursor) -> Parse<Box<Insert>> {
             c.expect_words(&["DUPLICATE", "KEY", "UPDATE"])?;
             on_duplicate = c.list(assignment)?;
         }
+        // In earlier releases, REPLACE with ON DUPLICATE KEY UPDATE was an INSERT.
+        replace &= on_duplicate.is_empty();
+        row_alias.take_if(|_| replace);
     }
     Ok(Box::new(Insert {
         replace,
@@ -130,8 +129,7 @@ fn insert(c: &mut Cursor) -> Parse<Box<Insert>> {
 fn update(c: &mut Cursor, with: Option<With>) -> Parse<Box<Update>> {
     c.skip(1);
     let hints = hints(c);
-    let ignore = modifiers(c, &["LOW_PRIORITY"], true);
-    legacy::conflict_action(c)?;
+    let ignore = modifiers(c, &["LOW_PRIORITY"]) | old_syntax::conflict_action(c)? | c.old_words(&["IGNORE"]);
     let tables = c.list(table_ref)?;
     c.expect_word("SET")?;
     Ok(Box::new(Update {
@@ -149,7 +147,7 @@ fn update(c: &mut Cursor, with: Option<With>) -> Parse<Box<Update>> {
 fn delete(c: &mut Cursor, with: Option<With>) -> Parse<Box<Delete>> {
     c.skip(1);
     let hints = hints(c);
-    let ignore = modifiers(c, &["LOW_PRIORITY", "QUICK"], false);
+    let ignore = modifiers(c, &["LOW_PRIORITY", "QUICK"]);
     let (targets, tables) = if c.word("FROM") {
         delete_from(c)?
     } else {
@@ -159,7 +157,9 @@ fn delete(c: &mut Cursor, with: Option<With>) -> Parse<Box<Delete>> {
     };
     let filter = c.after("WHERE", expr)?;
     let (order_by, limit) = if targets.is_empty() {
-        (order_by(c)?, row_limit(c)?)
+        let order_by = order_by(c)?;
+        old_syntax::unlimited(c);
+        (order_by, c.after("LIMIT", limit_value)?)
     } else {
         (Vec::new(), None)
     };
@@ -193,16 +193,14 @@ fn delete_from(c: &mut Cursor) -> Parse<(Vec<TableName>, Vec<TableRef>)> {
     let mut listed = c.list(|c| {
         let table = table_ref(c)?;
         let is_name = matches!(&table, TableRef::Named(table) if table.alias.is_none());
-        if (is_name || c.mode.stored) && c.symbol(Symbol::Dot) {
+        if (is_name || c.is_old()) && c.symbol(Symbol::Dot) {
             c.expect(Symbol::Star)?;
         }
         Ok(table)
     })?;
     if c.peek_word("USING") {
         let target = |table| match table {
-            TableRef::Named(table)
-                if table.alias.is_none() && table.partitions.is_empty() || c.mode.stored =>
-            {
+            TableRef::Named(table) if table.alias.is_none() && table.partitions.is_empty() || c.is_old() => {
                 Ok(table.name)
             }
             _ => c.stop(),
@@ -218,15 +216,5 @@ fn delete_from(c: &mut Cursor) -> Parse<(Vec<TableName>, Vec<TableRef>)> {
         }
         return Ok((Vec::new(), listed));
     }
-    // As an extension, `DELETE FROM a JOIN b` deletes from the first table.
-    c.require(listed.len() == 1 || c.mode.stored)?;
-    let mut first = &listed[0];
-    while let TableRef::Join(join) = first {
-        first = &join.left;
-    }
-    let TableRef::Named(first) = first else {
-        return c.stop();
-    };
-    let alias = first.alias.clone().map(|name| TableName { database: None, name });
-    Ok((vec![alias.unwrap_or_else(|| first.name.clone())], listed))
+    Ok((vec![old_syntax::deleted_table(c, &listed)?], listed))
 }

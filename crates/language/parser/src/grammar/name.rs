@@ -5,69 +5,23 @@ use crate::cursor::{Cursor, Parse};
 use crate::sql::ColumnRef;
 use crate::token::{Symbol, Token};
 
-/// Returns whether a name comes next, in a position that requires a name or an operand. As an extension, a
-/// reserved word such as KEY or RANK is a name there, unless it gives a statement its structure.
+/// The reserved words that MariaDB or MySQL 5.7 does not reserve, so that their views and programs use them as names.
+const UNRESERVED_ELSEWHERE: &str = "\
+    CUBE CUME_DIST DATABASE DENSE_RANK EMPTY FIRST_VALUE FUNCTION GENERATED GET GROUPING GROUPS IO_AFTER_GTIDS \
+    IO_BEFORE_GTIDS JSON_TABLE LAG LAST_VALUE LEAD NTH_VALUE NTILE OF OPTIMIZER_COSTS OPTION OVER PERCENT_RANK RANK \
+    RECURSIVE ROW ROWS ROW_NUMBER SCHEMA STORED SYSTEM VIRTUAL WINDOW";
+
+/// Returns whether a name comes next, in a position that requires a name or an operand.
 pub(super) fn is_at_name(c: &Cursor) -> bool {
-    let next = c.peek_at(1);
     match c.peek().reserved() {
         "" => c.peek().name().is_some(),
-        _ if c.mode.stored || next.is(Symbol::Eq) => true,
-        "ORDER" | "GROUP" | "PARTITION" => !next.is_word("BY"),
-        "LIMIT" => !matches!(
-            next,
-            Token::Number(_) | Token::Symbol(Symbol::Question) | Token::End
-        ),
-        "LEFT" | "RIGHT" | "INNER" | "CROSS" | "NATURAL" | "OUTER" => !next.is_any_word(&["JOIN", "OUTER"]),
-        "ALL" | "AND" | "AS" | "BETWEEN" | "BY" | "CASE" | "COLLATE" | "DEFAULT" | "DISTINCT"
-        | "DISTINCTROW" | "DIV" | "DUAL" | "ELSE" | "EXCEPT" | "EXISTS" | "FALSE" | "FOR" | "FROM"
-        | "HAVING" | "IN" | "INTERSECT" | "INTO" | "IS" | "JOIN" | "LATERAL" | "LIKE" | "NOT" | "NULL"
-        | "ON" | "OR" | "SELECT" | "SET" | "STRAIGHT_JOIN" | "TABLE" | "THEN" | "TRUE" | "UNION"
-        | "USING" | "VALUES" | "WHEN" | "WHERE" | "WITH" | "XOR" => false,
-        _ => true,
+        word => c.is_old() || UNRESERVED_ELSEWHERE.split(' ').any(|name| name == word),
     }
 }
 
-/// Returns whether the next operand is a keyword such as DEFAULT that can only be the name of a column, because
-/// the token after it follows an operand. Such a name is an extension.
-pub(super) fn is_at_keyword_column(c: &Cursor) -> bool {
-    let is_prefix = match c.peek().reserved() {
-        "NOT" | "EXISTS" if c.allows_legacy() && !is_before_keyword_column(c) => true,
-        "" | "NULL" | "TRUE" | "FALSE" | "NOT" | "EXISTS" => return false,
-        "CASE" | "BINARY" | "SELECT" | "WHEN" => true,
-        _ if is_at_name(c) => return false,
-        _ => false,
-    };
-    match c.peek_at(1) {
-        Token::End => !c.peek_word("FROM"),
-        Token::Symbol(
-            Symbol::LParen | Symbol::LBrace | Symbol::Dot | Symbol::Question | Symbol::Bang | Symbol::Tilde,
-        ) => false,
-        Token::Symbol(Symbol::Plus | Symbol::Minus | Symbol::Star) => !is_prefix,
-        Token::Symbol(_) => true,
-        next => match next.reserved() {
-            "AND" | "AS" | "ASC" | "BETWEEN" | "COLLATE" | "DESC" | "DIV" | "ELSE" | "FOR" | "FROM"
-            | "HAVING" | "IN" | "INTO" | "IS" | "LIKE" | "OR" | "REGEXP" | "THEN" | "UNION" | "WHERE"
-            | "XOR" => true,
-            "GROUP" | "LIMIT" | "NOT" | "ORDER" | "WHEN" => !is_prefix,
-            _ => !is_prefix && next.is_word("END"),
-        },
-    }
-}
-
-/// Returns whether the word after the next token may itself be a column, as in `NOT desc` or `NOT like = 1`.
-fn is_before_keyword_column(c: &Cursor) -> bool {
-    match (c.peek_at(1).reserved(), c.peek_at(2)) {
-        ("", _) => false,
-        ("ASC" | "DESC" | "REGEXP", _) => true,
-        (_, Token::Symbol(Symbol::LParen | Symbol::Question)) => false,
-        (_, Token::Symbol(_) | Token::End) => true,
-        (_, after) => after.is_any_word(&["AND", "OR", "FROM", "IS", "THEN"]),
-    }
-}
-
-/// Parses a name in a position that requires one. As an extension, it may be written as a string.
+/// Parses a name in a position that requires one.
 pub(super) fn name(c: &mut Cursor) -> Parse<String> {
-    c.require(is_at_name(c) || c.peek_string())?;
+    c.require(is_at_name(c) || c.is_old())?;
     any_name(c)
 }
 
@@ -86,30 +40,20 @@ pub(super) fn column_list(c: &mut Cursor) -> Parse<Vec<String>> {
     }
     c.parenthesized_list(false, |c| {
         let column = name(c)?;
-        super::legacy::column_type(c)?;
+        super::old_syntax::column_type(c)?;
         Ok(column)
     })
 }
 
-pub(crate) fn column_ref(c: &mut Cursor) -> Parse<ColumnRef> {
+pub(super) fn column_ref(c: &mut Cursor) -> Parse<ColumnRef> {
+    let start = c.offset();
     let mut column = ColumnRef::unqualified(name(c)?);
+    column.span = c.span_from(start);
     while column.database.is_none() && c.symbol(Symbol::Dot) {
         let qualifier = std::mem::replace(&mut column.name, name(c)?);
         column.database = column.table.replace(qualifier);
     }
     Ok(column)
-}
-
-/// Parses a column in the list of an INSERT. As an extension, it may be any reserved word.
-pub(super) fn listed_column(c: &mut Cursor) -> Parse<ColumnRef> {
-    match c.peek_at(1) {
-        Token::Symbol(Symbol::Comma | Symbol::RParen)
-            if !matches!(c.peek().reserved(), "NULL" | "TRUE" | "FALSE") =>
-        {
-            any_name(c).map(ColumnRef::unqualified)
-        }
-        _ => column_ref(c),
-    }
 }
 
 /// Parses `[database.]table`, and stops before `.*`.
@@ -158,8 +102,11 @@ pub(crate) fn alias(c: &mut Cursor) -> Parse<Option<String>> {
     }
     match c.peek() {
         next if next.identifier().is_some() || c.peek_string() => any_name(c).map(Some),
-        Token::UserVariable(name) if c.allows_legacy() => c.take(|_| Some(Some(format!("@{name}")))),
-        _ => c.require(!is_required).map(|()| None),
+        Token::UserVariable(name) if c.is_old() => c.take(|_| Some(Some(format!("@{name}")))),
+        _ => {
+            let old = super::old_syntax::identifier(c);
+            c.require(!is_required || old.is_some()).map(|()| old)
+        }
     }
 }
 

@@ -2,7 +2,8 @@
 
 use super::call::{call, is_at_call};
 use super::cast::cast_to;
-use super::name::{any_name, column_ref, is_at_keyword_column, is_at_name, name, table_name};
+use super::name::{any_name, column_ref, is_at_name, table_name};
+use super::old_syntax;
 use super::operator::{Precedence, expr, operators, tighter_than};
 use super::query::{QueryOwner, continues_query, is_at_query_keyword, query, query_after, subquery};
 use crate::cursor::{Cursor, Parse};
@@ -15,7 +16,7 @@ const CHARSETS: &str = "binary utf8mb4 utf8mb3 utf8 latin1 ascii armscii8 big5 c
     koi8u latin2 latin5 latin7 macce macroman sjis swe7 tis620 ucs2 ujis utf16 utf16le utf32";
 
 /// Parses the value of an assignment or a row: an expression or DEFAULT.
-pub(crate) fn value(c: &mut Cursor) -> Parse<Expr> {
+pub(super) fn value(c: &mut Cursor) -> Parse<Expr> {
     let continues = matches!(c.peek_at(1), Token::Symbol(next) if !matches!(next, Symbol::Comma | Symbol::RParen | Symbol::Semicolon));
     if !continues && c.word("DEFAULT") {
         return Ok(Expr::Default);
@@ -23,7 +24,7 @@ pub(crate) fn value(c: &mut Cursor) -> Parse<Expr> {
     expr(c)
 }
 
-pub(crate) fn operand(c: &mut Cursor) -> Parse<Expr> {
+pub(super) fn operand(c: &mut Cursor) -> Parse<Expr> {
     match c.peek() {
         // Outside IN, `(VALUES (` always begins the function.
         Token::Symbol(Symbol::LParen) if c.peek_word_at(1, "VALUES") && c.peek_at(2).is(Symbol::LParen) => {
@@ -42,10 +43,9 @@ pub(crate) fn operand(c: &mut Cursor) -> Parse<Expr> {
         }
         Token::UserVariable(name) => user_variable(c, name),
         Token::SystemVariable(name) => system_variable(c, name),
-        Token::Word(_, Some(_)) if is_at_keyword_column(c) => Ok(Expr::Column(ColumnRef {
-            is_keyword: true,
-            ..ColumnRef::unqualified(any_name(c)?)
-        })),
+        Token::Word(_, Some(_)) if c.is_old() && old_syntax::is_at_keyword_column(c) => {
+            any_name(c).map(Expr::column)
+        }
         Token::Word(_, Some(word)) => reserved_word(c, word.as_str()),
         Token::Word(word, None) => plain_word(c, word),
         Token::NamePart(_) | Token::QuotedName(_) => column_or_call(c),
@@ -159,7 +159,7 @@ fn plain_word(c: &mut Cursor, word: &str) -> Parse<Expr> {
             literal: c.take(literal)?,
         });
     }
-    if let Some(kind) = temporal_keyword(c) {
+    if let Some(kind) = temporal_keyword(c).or_else(|| old_syntax::temporal_keyword(c)) {
         return Ok(Expr::Temporal {
             kind,
             text: c.string()?,
@@ -177,36 +177,16 @@ pub(super) fn introducer(word: &str) -> Option<&'static str> {
     CHARSETS.split(' ').find(|known| known.eq_ignore_ascii_case(name))
 }
 
-/// Consumes the type before the string of a temporal literal. DATETIME, a precision and `WITH[OUT] TIME ZONE`
-/// are extensions.
+/// Consumes the type before the string of a temporal literal.
 fn temporal_keyword(c: &mut Cursor) -> Option<TemporalKind> {
-    let extra_tokens = match (c.peek_at(1), c.peek_at(2)) {
-        (Token::Symbol(Symbol::LParen), Token::Number(digits))
-            if digits.len() == 1
-                && c.peek_at(3).is(Symbol::RParen)
-                && matches!(c.peek_at(4), Token::String(text) if text.contains(':')) =>
-        {
-            3
-        }
-        (with, time)
-            if time.is_word("TIME")
-                && with.is_any_word(&["WITH", "WITHOUT"])
-                && c.peek_word_at(3, "ZONE") =>
-        {
-            3
-        }
-        _ => 0,
-    };
-    if !matches!(c.peek_at(1 + extra_tokens), Token::String(_)) {
+    if !matches!(c.peek_at(1), Token::String(_)) {
         return None;
     }
-    let kind = match c.any_word(&["DATE", "TIME", "TIMESTAMP", "DATETIME"])? {
+    Some(match c.any_word(&["DATE", "TIME", "TIMESTAMP"])? {
         "DATE" => TemporalKind::Date,
         "TIME" => TemporalKind::Time,
         _ => TemporalKind::Timestamp,
-    };
-    c.skip(extra_tokens);
-    Some(kind)
+    })
 }
 
 fn column_or_call(c: &mut Cursor) -> Parse<Expr> {
@@ -239,11 +219,11 @@ fn system_variable(c: &mut Cursor, first: &str) -> Parse<Expr> {
         .into_iter()
         .find_map(|(word, scope)| first.eq_ignore_ascii_case(word).then_some(scope));
     let mut variable = match scope {
-        Some(_) => c.expect(Symbol::Dot).and_then(|()| name(c))?,
+        Some(_) => c.expect(Symbol::Dot).and_then(|()| any_name(c))?,
         None => first.to_owned(),
     };
     if c.symbol(Symbol::Dot) {
-        variable = format!("{variable}.{}", name(c)?);
+        variable = format!("{variable}.{}", any_name(c)?);
     }
     c.facts.reads_counts |= ["warning_count", "error_count"]
         .iter()

@@ -44,13 +44,6 @@ enum Operator {
     Collate,
 }
 
-impl Cursor<'_> {
-    /// Parses an expression in a statement other than a query or DML.
-    pub(crate) fn expr(&mut self) -> Parse<Expr> {
-        expr(self)
-    }
-}
-
 pub(super) fn expr(c: &mut Cursor) -> Parse<Expr> {
     tighter_than(c, Precedence::Lowest)
 }
@@ -129,8 +122,7 @@ fn next_operator(c: &Cursor) -> Option<(Operator, Precedence)> {
             "XOR" => binary(BinaryOp::Xor, Xor),
             "AND" => (Operator::Logical(LogicalOp::And), And),
             "IS" => (Operator::Is, Comparison),
-            // `a NOT NULL` is an extension.
-            "NOT" if c.peek_word_at(1, "NULL") => (Operator::Is, Comparison),
+            "NOT" if c.is_old() && c.peek_word_at(1, "NULL") => (Operator::Is, Comparison),
             "NOT" | "IN" | "BETWEEN" | "LIKE" | "REGEXP" | "RLIKE" => (Operator::Predicate, Predicate),
             "DIV" => binary(BinaryOp::IntegerDivide, Product),
             "MOD" => binary(BinaryOp::Modulo, Product),
@@ -201,10 +193,10 @@ fn is(c: &mut Cursor, left: Expr) -> Parse<Expr> {
             CompareOp::NullSafeEq,
             tighter_than(c, Precedence::Comparison)?,
         );
-        c.add_levels(2)?;
+        c.add_levels(3)?;
         return Ok(match negated {
             true => same,
-            false => Expr::unary(UnaryOp::Not, same).parenthesized(),
+            false => Expr::unary(UnaryOp::Not, same.parenthesized()).parenthesized(),
         });
     }
     let test = match c.expect_any_word(&["NULL", "UNKNOWN", "TRUE", "FALSE"])? {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ilmenite_error::Error;
 
 use super::name::{column_list, name, starred_table_name, variable_name};
+use super::old_syntax;
 use super::operand::operand;
 use super::operator::expr;
 use super::rows::row;
@@ -13,6 +14,7 @@ use super::unsupported;
 use crate::ast::VariableName;
 use crate::cursor::{Cursor, MAX_HEIGHT, Parse, ParseFailure};
 use crate::sql::*;
+use crate::stored_text::respelled;
 use crate::token::{Symbol, Token};
 
 /// The construct that contains a query, which determines whether the query may have INTO.
@@ -50,7 +52,7 @@ pub(super) fn continues_query(c: &Cursor) -> bool {
 /// Parses a query whose text the enclosing statement stores or logs.
 pub(crate) fn query_text(c: &mut Cursor, owner: QueryOwner) -> Parse<QueryText> {
     let (start, params) = (c.offset(), c.facts.params);
-    let statement = Arc::new(Statement::Query(query(c, owner)?));
+    let statement = Arc::new(Statement::Query(respelled(c, |c| query(c, owner))?));
     if owner == QueryOwner::View && c.facts.params > params {
         return Err(Error::view_select_variable().into());
     }
@@ -156,8 +158,10 @@ fn rest_of_query(c: &mut Cursor, first: QueryBody, owner: QueryOwner) -> Parse<B
     }
     let first = intersections(c, first, owner)?;
     let mut rest = Vec::new();
-    // MINUS is an extension.
-    while let Some(word) = c.any_word(&["UNION", "EXCEPT", "MINUS"]) {
+    while let Some(word) = c
+        .any_word(&["UNION", "EXCEPT"])
+        .or_else(|| c.old_words(&["MINUS"]).then_some("EXCEPT"))
+    {
         let op = if word == "UNION" {
             SetOp::Union
         } else {
@@ -165,8 +169,7 @@ fn rest_of_query(c: &mut Cursor, first: QueryBody, owner: QueryOwner) -> Parse<B
         };
         let all = keeps_duplicates(c);
         // The rows of an INSERT cannot follow its query.
-        if owner == QueryOwner::Insert && !c.allows_legacy() && !c.peek_word_at(1, "ROW") && c.word("VALUES")
-        {
+        if owner == QueryOwner::Insert && !c.is_old() && !c.peek_word_at(1, "ROW") && c.word("VALUES") {
             return c.stop();
         }
         let operand = block(c, owner)?;
@@ -177,23 +180,22 @@ fn rest_of_query(c: &mut Cursor, first: QueryBody, owner: QueryOwner) -> Parse<B
         });
     }
     let mut query = Box::new(Query::from(compound(first, rest)?));
-    into(c, owner)?;
+    old_syntax::early_into(c, owner)?;
     query.order_by = order_by(c)?;
-    into(c, owner)?;
+    old_syntax::early_into(c, owner)?;
     query.limit = limit(c)?;
     into(c, owner)?;
     while let Some(lock) = lock(c)? {
         query.locks.push(lock);
     }
-    // As an extension, LIMIT may follow the locking clauses.
-    if query.limit.is_none() && !query.locks.is_empty() {
+    if c.is_old() && query.limit.is_none() {
         query.limit = limit(c)?;
     }
     into(c, owner)?;
     Ok(query)
 }
 
-/// Parses an optional INTO clause. As an extension, it may appear between any two clauses.
+/// Parses an optional INTO clause.
 pub(super) fn into(c: &mut Cursor, owner: QueryOwner) -> Parse<()> {
     if !c.word("INTO") {
         return Ok(());
@@ -234,30 +236,19 @@ pub(super) fn order_by(c: &mut Cursor) -> Parse<Vec<OrderItem>> {
     })
 }
 
-/// Parses an optional LIMIT clause. LIMIT ALL, ROWS, and OFFSET before or without LIMIT are extensions.
+/// Parses an optional LIMIT clause.
 fn limit(c: &mut Cursor) -> Parse<Option<Box<Limit>>> {
-    let offset_value = |c: &mut Cursor| {
-        let value = limit_value(c)?;
-        c.any_word(&["ROW", "ROWS"]);
-        Ok(value)
-    };
-    let mut offset = c.after("OFFSET", offset_value)?;
-    let mut count = row_limit(c)?;
-    if offset.is_none() {
-        offset = match count.is_some() && c.comma() {
-            true => count.replace(limit_value(c)?),
-            false => c.after("OFFSET", offset_value)?,
-        };
+    if c.is_old() {
+        return old_syntax::limit(c);
     }
-    let count = count.or_else(|| offset.as_ref().map(|_| Expr::number(u64::MAX)));
-    Ok(count.map(|count| Box::new(Limit { count, offset })))
-}
-
-/// Parses an optional `LIMIT count`.
-pub(super) fn row_limit(c: &mut Cursor) -> Parse<Option<Expr>> {
-    (c.word("LIMIT") && !c.word("ALL"))
-        .then(|| limit_value(c))
-        .transpose()
+    c.after("LIMIT", |c| {
+        let first = limit_value(c)?;
+        let (offset, count) = match c.comma() {
+            true => (Some(first), limit_value(c)?),
+            false => (c.after("OFFSET", limit_value)?, first),
+        };
+        Ok(Box::new(Limit { count, offset }))
+    })
 }
 
 pub(super) fn limit_value(c: &mut Cursor) -> Parse<Expr> {

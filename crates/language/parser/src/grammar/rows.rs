@@ -44,10 +44,6 @@ pub(super) fn insert_rows(c: &mut Cursor) -> Parse<InsertSource> {
     while c.comma() {
         rows.push(row(c)?);
     }
-    // LIMIT ALL alone leaves a plain list of rows.
-    if !c.peek_word_at(2, "OFFSET") {
-        c.words(&["LIMIT", "ALL"]);
-    }
     Ok(match continues_query(c) {
         true => InsertSource::Query(query_after(c, QueryBody::Values(rows))?),
         false => InsertSource::Rows { rows, packed: None },

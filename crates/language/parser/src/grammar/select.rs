@@ -7,7 +7,7 @@ use super::operator::expr;
 use super::query::{QueryOwner, into};
 use super::table::table_ref;
 use super::window::window;
-use super::{legacy, unsupported};
+use super::{old_syntax, unsupported};
 use crate::cursor::{Cursor, Parse};
 use crate::lexer::lossy;
 use crate::sql::{Expr, Literal, Select, SelectItem, TableRef, UnaryOp};
@@ -30,20 +30,20 @@ pub(super) fn select(c: &mut Cursor, owner: QueryOwner) -> Parse<Box<Select>> {
         c.expect_word("SELECT")?;
         select.hints = hints(c);
         modifiers(c, &mut select)?;
-        into(c, owner)?;
+        old_syntax::early_into(c, owner)?;
         let first = c.index();
         select.items = c.list(|c| item(c, owner))?;
         if owner == QueryOwner::Other {
-            legacy::column_names(c, first, &mut select.items);
+            old_syntax::column_names(c, first, &mut select.items);
         }
         into(c, owner)?;
         select.from = c.after("FROM", from)?.unwrap_or_default();
     }
-    into(c, owner)?;
+    old_syntax::early_into(c, owner)?;
     select.filter = c.after("WHERE", expr)?;
-    into(c, owner)?;
+    old_syntax::early_into(c, owner)?;
     c.after("GROUP", |c| group_by(c, &mut select))?;
-    into(c, owner)?;
+    old_syntax::early_into(c, owner)?;
     select.having = c.after("HAVING", expr)?;
     if c.word("WINDOW") {
         select.windows = c.list(|c| {
@@ -52,6 +52,7 @@ pub(super) fn select(c: &mut Cursor, owner: QueryOwner) -> Parse<Box<Select>> {
             Ok((name, c.nested(window)?))
         })?;
     }
+    old_syntax::unused_parts(c, &mut select);
     Ok(select)
 }
 
@@ -84,21 +85,12 @@ fn modifiers(c: &mut Cursor, select: &mut Select) -> Parse<()> {
 
 fn from(c: &mut Cursor) -> Parse<Vec<TableRef>> {
     if c.word("DUAL") {
-        if c.allows_legacy() {
+        if c.is_old() {
             alias(c)?;
         }
         return Ok(Vec::new());
     }
-    let mut tables = c.list(table_ref)?;
-    // As an extension, DUAL may be quoted.
-    if let [TableRef::Named(only)] = &tables[..]
-        && only.name.name.eq_ignore_ascii_case("dual")
-        && only.name.database.is_none()
-        && only.alias.is_none()
-    {
-        tables.clear();
-    }
-    Ok(tables)
+    c.list(table_ref)
 }
 
 fn group_by(c: &mut Cursor, select: &mut Select) -> Parse<()> {
@@ -119,14 +111,8 @@ fn group_by(c: &mut Cursor, select: &mut Select) -> Parse<()> {
     Ok(())
 }
 
-/// Consumes `*`, or as an extension `(*)`.
 pub(super) fn star(c: &mut Cursor) -> bool {
-    let is_enclosed =
-        c.peek_symbol(Symbol::LParen) && c.peek_at(1).is(Symbol::Star) && c.peek_at(2).is(Symbol::RParen);
-    if is_enclosed {
-        c.skip(3);
-    }
-    is_enclosed || c.symbol(Symbol::Star)
+    c.symbol(Symbol::Star) || old_syntax::enclosed_star(c)
 }
 
 pub(super) fn item(c: &mut Cursor, owner: QueryOwner) -> Parse<SelectItem> {

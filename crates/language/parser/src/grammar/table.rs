@@ -3,8 +3,8 @@
 use ilmenite_error::Error;
 
 use super::json::json_table;
-use super::legacy;
-use super::name::{alias, column_list, column_ref, name, table_name};
+use super::name::{alias, any_name, column_list, column_ref, name, table_name};
+use super::old_syntax;
 use super::operator::expr;
 use super::query::{QueryOwner, continues_query, is_at_query_keyword, query, query_after, subquery};
 use crate::cursor::{Cursor, Parse};
@@ -48,11 +48,12 @@ fn apply(
 fn joins(c: &mut Cursor, first: TableRef) -> Parse<TableRef> {
     let mut steps: Vec<JoinStep> = Vec::new();
     loop {
+        let start = c.offset();
         if let Some((kind, is_natural)) = join_operator(c)? {
             steps.push(JoinStep {
                 kind,
                 right: c.nested(factor)?,
-                condition: is_natural.then_some(JoinCondition::Natural),
+                condition: is_natural.then(|| JoinCondition::Natural(c.span_from(start))),
             });
             c.add_levels(1)?;
         } else if let Some(open) = steps.iter().rposition(|step| step.condition.is_none())
@@ -71,7 +72,7 @@ fn joins(c: &mut Cursor, first: TableRef) -> Parse<TableRef> {
     }
     for step in &mut steps {
         if step.condition.is_none() && matches!(step.kind, JoinKind::Left | JoinKind::Right) {
-            c.require(c.allows_legacy())?;
+            c.require(c.is_old())?;
             step.condition = Some(JoinCondition::On(Expr::Literal(Literal::Bool(true))));
         }
     }
@@ -80,7 +81,7 @@ fn joins(c: &mut Cursor, first: TableRef) -> Parse<TableRef> {
 
 /// Parses the keywords of a join, and returns its kind and whether it is NATURAL.
 fn join_operator(c: &mut Cursor) -> Parse<Option<(JoinKind, bool)>> {
-    legacy::before_join(c);
+    old_syntax::before_join(c);
     let is_natural = c.word("NATURAL");
     let word = c.peek().reserved();
     let kind = match word {
@@ -105,10 +106,15 @@ fn join_condition(c: &mut Cursor) -> Parse<Option<JoinCondition>> {
     if c.word("ON") {
         return Ok(Some(JoinCondition::On(expr(c)?)));
     }
-    // As an extension, a column may be qualified.
+    let column = |c: &mut Cursor| {
+        if c.is_old() {
+            Ok(column_ref(c)?.name)
+        } else {
+            name(c)
+        }
+    };
     c.after("USING", |c| {
-        c.parenthesized_list(false, |c| Ok(column_ref(c)?.name))
-            .map(JoinCondition::Using)
+        c.parenthesized_list(false, column).map(JoinCondition::Using)
     })
 }
 
@@ -178,8 +184,7 @@ fn cross_product(c: &mut Cursor, mut tables: TableRef) -> Parse<TableRef> {
 fn aliased(c: &mut Cursor, group: TableGroup) -> Parse<TableRef> {
     match group {
         TableGroup::Query(query) => derived(c, query, false),
-        // `(t) alias` is an extension.
-        TableGroup::Tables(TableRef::Named(mut table)) if table.alias.is_none() => {
+        TableGroup::Tables(TableRef::Named(mut table)) if c.is_old() && table.alias.is_none() => {
             table_options(c, &mut table)?;
             Ok(TableRef::Named(table))
         }
@@ -190,7 +195,7 @@ fn aliased(c: &mut Cursor, group: TableGroup) -> Parse<TableRef> {
 fn derived(c: &mut Cursor, query: Box<Query>, lateral: bool) -> Parse<TableRef> {
     let (alias, columns) = (alias(c)?, column_list(c)?);
     let alias = alias.ok_or_else(Error::derived_must_have_alias)?;
-    legacy::after_table_alias(c)?;
+    old_syntax::after_table_alias(c)?;
     Ok(TableRef::Derived(Box::new(DerivedTable {
         lateral,
         query,
@@ -209,17 +214,15 @@ pub(super) fn named_table(c: &mut Cursor) -> Parse<NamedTable> {
 }
 
 pub(super) fn partitions(c: &mut Cursor) -> Parse<Vec<String>> {
-    Ok(
-        c.after("PARTITION", |c| c.parenthesized_list(c.allows_legacy(), name))?
-            .unwrap_or_default(),
-    )
+    Ok(c.after("PARTITION", |c| c.parenthesized_list(c.is_old(), name))?
+        .unwrap_or_default())
 }
 
 /// Parses the alias and the index hints of a table.
 fn table_options(c: &mut Cursor, table: &mut NamedTable) -> Parse<()> {
-    legacy::before_table_alias(c)?;
+    old_syntax::before_table_alias(c)?;
     table.alias = alias(c)?;
-    legacy::after_table_alias(c)?;
+    old_syntax::after_table_alias(c)?;
     let kinds = [IndexHintKind::Use, IndexHintKind::Force, IndexHintKind::Ignore];
     while let Some(kind) = kinds.into_iter().find(|kind| c.word(kind.as_str())) {
         c.expect_any_word(&["INDEX", "KEY"])?;
@@ -230,8 +233,17 @@ fn table_options(c: &mut Cursor, table: &mut NamedTable) -> Parse<()> {
                 _ => c.expect_word("BY").map(|()| IndexHintScope::GroupBy),
             }
         })?;
-        let indexes = c.parenthesized_list(kind == IndexHintKind::Use || c.allows_legacy(), name)?;
-        table.index_hints.push(IndexHint { kind, scope, indexes });
+        let index = |c: &mut Cursor| {
+            if c.peek_word("PRIMARY") {
+                any_name(c)
+            } else {
+                name(c)
+            }
+        };
+        let indexes = c.parenthesized_list(kind == IndexHintKind::Use || c.is_old(), index)?;
+        if kind == IndexHintKind::Use || !indexes.is_empty() {
+            table.index_hints.push(IndexHint { kind, scope, indexes });
+        }
     }
-    legacy::after_table_alias(c)
+    old_syntax::after_table_alias(c)
 }

@@ -1,6 +1,8 @@
 //! Expressions.
 
-use super::{Cast, Function, JsonValue, Literal, Match, Query, TableName, TemporalKind, TimeUnit, TrimSide};
+use super::{
+    Cast, Function, JsonValue, Literal, Match, Query, Span, TableName, TemporalKind, TimeUnit, TrimSide,
+};
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Expr {
@@ -158,13 +160,13 @@ pub enum Expr {
 }
 
 /// `[[database.]table.]name`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct ColumnRef {
     pub database: Option<String>,
     pub table: Option<String>,
     pub name: String,
-    /// Whether the name is an unquoted word such as DEFAULT. If no column has it, the statement has a syntax error.
-    pub is_keyword: bool,
+    /// The position of an unqualified name that was parsed.
+    pub span: Span,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -234,7 +236,7 @@ impl ColumnRef {
             database: None,
             table: None,
             name: name.into(),
-            is_keyword: false,
+            span: Span::default(),
         }
     }
 }

@@ -74,7 +74,8 @@ pub enum JoinKind {
 pub enum JoinCondition {
     On(Expr),
     Using(Vec<String>),
-    Natural,
+    /// The span runs from the keyword NATURAL to the end of the right operand.
+    Natural(Span),
 }
 
 #[derive(Debug, Clone, PartialEq)]

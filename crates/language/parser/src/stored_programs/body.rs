@@ -45,6 +45,17 @@ pub(crate) fn parse_definition(c: &mut Cursor, is_nested: bool) -> Parse<ParsedS
     })
 }
 
+/// Parses the body of a program on its own.
+pub(crate) fn parse_body(c: &mut Cursor) -> Parse<()> {
+    let mut parser = ProgramParser {
+        c,
+        is_nested: false,
+        body_at: None,
+        depth: 0,
+    };
+    parser.statement().map(drop)
+}
+
 fn refuse_parameters(c: &Cursor) -> Parse<()> {
     let parameter = c.remaining().iter().find(|next| next.token.is(Symbol::Question));
     parameter.map_or(Ok(()), |parameter| Err(ParseFailure::At(parameter.span.start)))

@@ -5,13 +5,12 @@ use std::sync::Arc;
 use ilmenite_error::Error;
 
 use super::body::ProgramParser;
-use super::declared_name;
 use crate::ast::*;
 use crate::cursor::{Cursor, Parse, ParseFailure};
 use crate::parsed::{unreadable, with_metadata};
-use crate::sql;
 use crate::syntax_error::failure_error;
 use crate::token::Symbol;
+use crate::{sql, stored_text};
 
 /// The maximum nesting depth of compound statements. It bounds the stack for traversing and dropping a body.
 const MAX_DEPTH: usize = 256;
@@ -38,7 +37,7 @@ impl ProgramParser<'_, '_> {
     fn any_statement(&mut self) -> Parse<BodyStatement> {
         let mut label = None;
         if self.is_at_label() {
-            label = Some(declared_name(self.c)?);
+            label = Some(self.c.identifier()?);
             self.c.expect(Symbol::Colon)?;
         }
         match self.c.any_word(&["BEGIN", "LOOP", "WHILE", "REPEAT"]) {
@@ -63,20 +62,20 @@ impl ProgramParser<'_, '_> {
         })
     }
 
-    /// Parses a statement that contains no other. Released versions stored programs with some invalid
-    /// statements, which fail only when they run. Such a program must still load.
+    /// Parses a statement that contains no other.
     fn simple_statement(&mut self) -> Parse<BodyStatement> {
+        let start = self.c.offset();
         let parsed = match self.is_at_assignments() {
             true => self.assignments().map(BodyStatement::Set),
             false => self.sql_statement(),
         };
         match parsed {
-            Err(failure) if self.c.mode.stored => {
+            // Earlier releases stored some invalid statements, which failed only when they ran.
+            Err(failure) if self.c.is_old() => {
+                let error = failure_error(failure, self.c.text);
                 self.c.skip_rest();
-                Ok(BodyStatement::Sql(Arc::new(unreadable(failure_error(
-                    failure,
-                    self.c.text,
-                )))))
+                stored_text::replace_invalid(self.c, start, &error);
+                Ok(BodyStatement::Sql(Arc::new(unreadable(error))))
             }
             parsed => parsed,
         }

@@ -4,7 +4,6 @@ use ilmenite_error::Error;
 
 use super::body::ProgramParser;
 use super::compound::is_query;
-use super::declared_name;
 use super::definition::variable_type;
 use crate::ast::*;
 use crate::cursor::{Cursor, Parse, ParseFailure};
@@ -23,13 +22,13 @@ impl ProgramParser<'_, '_> {
             });
         }
         if c.peek_word_at(1, "CONDITION") {
-            let name = declared_name(c)?;
+            let name = c.identifier()?;
             c.expect_words(&["CONDITION", "FOR"])?;
             let value = code_or_state(c)?;
             return Ok(Declaration::Condition { name, value });
         }
         if c.peek_word_at(1, "CURSOR") {
-            let name = declared_name(c)?;
+            let name = c.identifier()?;
             c.expect_words(&["CURSOR", "FOR"])?;
             let offset = c.offset();
             return match self.sql_statement()? {
@@ -38,7 +37,7 @@ impl ProgramParser<'_, '_> {
                 _ => Err(ParseFailure::At(offset)),
             };
         }
-        let names = c.list(declared_name)?;
+        let names = c.list(Cursor::identifier)?;
         let data_type = variable_type(c)?;
         let default = c.word("DEFAULT").then(|| self.shared_expr()).transpose()?;
         Ok(Declaration::Variables {
@@ -56,7 +55,7 @@ fn handler_condition(c: &mut Cursor) -> Parse<HandlerCondition> {
         ConditionValue::NotFound
     } else if c.word("SQLEXCEPTION") {
         ConditionValue::Exception
-    } else if let Ok(name) = declared_name(c) {
+    } else if let Ok(name) = c.identifier() {
         return Ok(HandlerCondition::Named(name));
     } else {
         code_or_state(c)?

@@ -3,7 +3,7 @@
 use ilmenite_error::Error;
 
 use super::body::{ProgramParser, stored_text};
-use super::{declared_name, program_kind};
+use super::program_kind;
 use crate::account::account_name;
 use crate::ast::*;
 use crate::column::data_type;
@@ -117,7 +117,7 @@ fn parameter(c: &mut Cursor, kind: ProgramKind) -> Parse<RoutineParameter> {
     };
     Ok(RoutineParameter {
         mode,
-        name: declared_name(c)?,
+        name: c.identifier()?,
         data_type: variable_type(c)?,
     })
 }

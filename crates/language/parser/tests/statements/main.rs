@@ -3,7 +3,8 @@
 //!
 //! A query is shown as SQL, and parsing that output again must yield the same statement. For
 //! other statements, the syntax tree is shown. A `mode` line sets the SQL mode for the rest of the file:
-//! `mode plain`, or `mode` and the name of a flag of `LexMode`.
+//! `mode plain`, or `mode` and the name of a flag of `LexMode`. An input after `stored:` is the body of a program of an
+//! earlier release, and its result is the migrated text.
 
 mod mutations;
 mod properties;
@@ -13,7 +14,7 @@ use std::fmt::Write;
 use std::path::PathBuf;
 
 use ilmenite_error::Error;
-use ilmenite_parser::{ExplainTarget, LexMode, ParsedStatement, Statement, parse, sql};
+use ilmenite_parser::{ExplainTarget, LexMode, ParsedStatement, Statement, parse, sql, upgraded_body};
 
 fn golden() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden")
@@ -33,18 +34,28 @@ fn take(mode: &mut LexMode, input: &str) -> String {
             pipes_as_concat: name == "pipes_as_concat",
             real_as_float: name == "real_as_float",
             high_not_precedence: name == "high_not_precedence",
-            stored: name == "stored",
             ..LexMode::default()
         };
         return String::new();
     }
+    if let Some(body) = input.strip_prefix("stored: ") {
+        return upgraded(body, *mode);
+    }
     match parse(input.as_bytes(), *mode) {
-        Ok(statements) => statements
-            .iter()
-            .map(|parsed| shown(parsed, input, *mode))
-            .collect(),
+        Ok(statements) => statements.iter().map(|parsed| shown(parsed, input)).collect(),
         Err(error) => refused(&error),
     }
+}
+
+/// Shows the migrated body of a program. It must be valid, and a second migration must not change it.
+fn upgraded(body: &str, mode: LexMode) -> String {
+    let upgraded = upgraded_body(body, mode);
+    assert_eq!(upgraded_body(&upgraded, mode), upgraded);
+    let definition = format!("CREATE PROCEDURE p() {upgraded}");
+    if let Err(error) = parse(definition.as_bytes(), mode) {
+        panic!("{definition}\n{error}");
+    }
+    upgraded.replace('\n', "\\n")
 }
 
 /// Formats an error. For error 1064, shows only the quoted position, because the rest of the message never
@@ -58,7 +69,7 @@ fn refused(error: &Error) -> String {
     text.replace('\n', "\\n")
 }
 
-fn shown(parsed: &ParsedStatement, input: &str, mode: LexMode) -> String {
+fn shown(parsed: &ParsedStatement, input: &str) -> String {
     let mut text = String::new();
     if *parsed.text != *input {
         let _ = writeln!(text, "text: {}", parsed.text.replace('\n', "\\n"));
@@ -66,7 +77,7 @@ fn shown(parsed: &ParsedStatement, input: &str, mode: LexMode) -> String {
     match query_of(&parsed.statement) {
         Some((query, around)) => {
             let _ = writeln!(text, "{around}{query}");
-            properties::check_round_trip(query, mode);
+            properties::check_round_trip(query);
         }
         None => {
             let _ = writeln!(

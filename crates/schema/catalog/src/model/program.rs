@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ilmenite_base::json_codec;
 use serde::{Deserialize, Serialize};
 
-use super::{Definer, EventInfo, Name, RoutineInfo, RoutineKind};
+use super::{Definer, EventInfo, Name, RoutineInfo, RoutineKind, stored_text};
 
 /// The id of a stored program. It comes from the same sequence as table ids, and is never reused.
 pub type ProgramId = i64;
@@ -22,6 +22,9 @@ pub struct ProgramContext {
     pub definer: Definer,
     /// The bits of `sql_mode`, with MySQL's numbering.
     pub sql_mode: u64,
+    /// Whether the body needs no migration from the syntax of earlier releases.
+    #[serde(default)]
+    pub has_current_syntax: bool,
     pub client_charset: String,
     pub connection_collation: String,
     pub database_collation: String,
@@ -108,8 +111,14 @@ enum StoredProgram {
 impl From<StoredProgram> for DatabaseProgram {
     fn from(stored: StoredProgram) -> Self {
         match stored {
-            StoredProgram::Routine(routine) => DatabaseProgram::Routine(Arc::new(routine)),
-            StoredProgram::Event(event) => DatabaseProgram::Event(Arc::new(event)),
+            StoredProgram::Routine(mut routine) => {
+                stored_text::upgrade_program(&mut routine.body, &mut routine.context);
+                DatabaseProgram::Routine(Arc::new(routine))
+            }
+            StoredProgram::Event(mut event) => {
+                stored_text::upgrade_program(&mut event.body, &mut event.context);
+                DatabaseProgram::Event(Arc::new(event))
+            }
         }
     }
 }

@@ -82,6 +82,9 @@ pub struct ViewInfo {
     /// The `sql_mode` bits with which the query must be parsed.
     #[serde(rename = "ilmenite_sql_mode", default)]
     pub sql_mode: u64,
+    /// Whether the query needs no migration from the syntax of earlier releases.
+    #[serde(rename = "ilmenite_current_syntax", default)]
+    pub has_current_syntax: bool,
     /// The columns that each referenced table had when the view was created, keyed by `database.table`, all
     /// in lower case. Unqualified column names and NATURAL joins resolve only to these columns, so adding a
     /// column later does not change the view.

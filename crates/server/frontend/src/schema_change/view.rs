@@ -9,7 +9,7 @@ use std::ops::{ControlFlow, Range};
 use ilmenite_alter::{CreateView as NewView, DdlStatement};
 use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{Definer, Name, TableInfo, ViewAlgorithm, ViewCheck, ViewInfo, ViewSecurity};
-use ilmenite_error::{Error, Result, WarningLevel, code};
+use ilmenite_error::{Error, Result};
 use ilmenite_expr::hides_stored_function;
 use ilmenite_parser::sql::{AstVisitor, Expr, NamedTable, Query, QueryText, Walk, walk_expressions};
 use ilmenite_parser::{self as parser, CreateView};
@@ -67,13 +67,13 @@ pub(super) async fn create_view(ctx: &mut SessionContext, create: &CreateView) -
         },
         columns: names.clone(),
         sql_mode: ctx.vars.sql_mode.0 & TEXT_MODES,
+        has_current_syntax: true,
         known_columns: tables.columns(),
         unknown: Default::default(),
     };
     if view.check != ViewCheck::None && !ctx.is_view_updatable(&database, &view)? {
         return Err(Error::view_check_not_updatable(name));
     }
-    warn_of_text_modes(ctx, &name, &view.select);
     let collation = ctx.vars.collation_connection;
     let table = TableInfo {
         id: 0,
@@ -92,26 +92,6 @@ pub(super) async fn create_view(ctx: &mut SessionContext, create: &CreateView) -
         replace: create.replace || create.alter,
         alter: create.alter,
     })))
-}
-
-/// Warns if the view's query may have another meaning in the default `sql_mode`. A dump contains the query as
-/// it was written, but not the mode.
-fn warn_of_text_modes(ctx: &mut SessionContext, view: &str, query: &str) {
-    let mode = ctx.lex_mode();
-    for (is_set, name, affected) in [
-        (mode.ansi_quotes, "ANSI_QUOTES", "\""),
-        (mode.pipes_as_concat, "PIPES_AS_CONCAT", "||"),
-        (mode.high_not_precedence, "HIGH_NOT_PRECEDENCE", "NOT"),
-        (mode.no_backslash_escapes, "NO_BACKSLASH_ESCAPES", "\\"),
-    ] {
-        if is_set && query.to_ascii_uppercase().contains(affected) {
-            let message = format!(
-                "A dump of view '{view}' must be loaded with {name} in sql_mode, because the view's query \
-                 contains {affected}"
-            );
-            ctx.warnings.push(WarningLevel::Warning, code::unknown, message);
-        }
-    }
 }
 
 /// Returns the view's column names, from the explicit column list or else from the query. A query column

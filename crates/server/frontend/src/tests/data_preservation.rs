@@ -149,24 +149,6 @@ async fn type_change_that_rounds_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn view_whose_dump_depends_on_the_sql_mode_is_reported() {
-    let node = Node::open().await;
-    let s = &mut node.session();
-    assert_eq!(
-        warnings_of(s, "CREATE VIEW either AS SELECT 1 || 2 AS n, \"a\" AS s").await,
-        ""
-    );
-    ok(s, "SET sql_mode = 'PIPES_AS_CONCAT'").await;
-    assert_eq!(warnings_of(s, "CREATE VIEW plain AS SELECT 1 AS n").await, "");
-    let warnings = warnings_of(s, "CREATE VIEW joined AS SELECT 1 || 2 AS n").await;
-    assert!(
-        warnings.contains("must be loaded with PIPES_AS_CONCAT"),
-        "{warnings}"
-    );
-    node.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn arithmetic_on_string_parameters_keeps_all_digits_of_a_bigint() {
     let node = Node::open().await;
     let s = &mut node.session();

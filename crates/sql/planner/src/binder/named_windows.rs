@@ -69,9 +69,7 @@ impl Binder<'_> {
         for (name, _) in windows {
             whole_window(windows, &Over::Named(name.clone()))?;
         }
-        // A stored view may have an unused window with an unknown column, which earlier releases accepted.
-        let is_stored = !self.views.is_empty();
-        for (_, window) in windows.iter().filter(|_| !is_stored) {
+        for (_, window) in windows {
             let keys = window
                 .partition_by
                 .iter()

@@ -32,6 +32,7 @@ pub(crate) fn view(
         check: ViewCheck::None,
         columns: Vec::new(),
         sql_mode: 0,
+        has_current_syntax: true,
         known_columns: Default::default(),
         unknown: Default::default(),
     };
@@ -86,6 +87,7 @@ pub(crate) fn function(name: &str) -> RoutineInfo {
             connection_collation: String::new(),
             database_collation: String::new(),
             utf8mb4_collation: None,
+            has_current_syntax: true,
             created_micros: 0,
             altered_micros: 0,
         },

@@ -189,7 +189,10 @@ impl Display for NamedTable {
 
 impl Display for Join {
     fn fmt(&self, f: &mut Formatter) -> Result {
-        let natural = flag(matches!(self.condition, Some(JoinCondition::Natural)), "NATURAL ");
+        let natural = flag(
+            matches!(self.condition, Some(JoinCondition::Natural(_))),
+            "NATURAL ",
+        );
         write!(f, "{} {natural}{} ", self.left, self.kind)?;
         match &self.right {
             TableRef::Join(nested) => write!(f, "({nested})")?,
@@ -198,7 +201,7 @@ impl Display for Join {
         match &self.condition {
             Some(JoinCondition::On(condition)) => write!(f, " ON {condition}"),
             Some(JoinCondition::Using(columns)) => write!(f, " USING({})", list(names(columns))),
-            Some(JoinCondition::Natural) | None => Ok(()),
+            Some(JoinCondition::Natural(_)) | None => Ok(()),
         }
     }
 }

@@ -105,6 +105,7 @@ pub(super) fn context(
         sql_mode: ctx.vars.sql_mode.0,
         client_charset: client_charset.to_owned(),
         connection_collation: ctx.vars.collation_connection.name().to_owned(),
+        has_current_syntax: true,
         utf8mb4_collation: Some(ctx.vars.utf8mb4_collation.name().to_owned()),
         database_collation: database_collation(ctx, database)?.name().to_owned(),
         created_micros: now_micros,
