@@ -3,7 +3,7 @@
 use mysql_async::Conn;
 
 use crate::support::upgrade::texts;
-use crate::support::{Server, connect_as, refused, run};
+use crate::support::{Server, connect_as, refused, rows, run};
 
 async fn run_all(conn: &mut Conn, script: &str) {
     for sql in script.split(';') {
@@ -92,4 +92,41 @@ async fn the_delete_privilege_reveals_no_column() {
     run_all(conn, "USE test; CREATE TEMPORARY TABLE own (a INT)").await;
     assert_eq!(texts(conn, "SHOW COLUMNS FROM t").await, ["id|int|YES||NULL|"]);
     assert_eq!(texts(conn, "SHOW COLUMNS FROM own").await.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dumped_view_returns_the_same_rows() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    let script = r#"CREATE TABLE people (id INT, a VARCHAR(9), b VARCHAR(9));
+        INSERT INTO people VALUES (1, 'Ann', 'Lee'), (2, 'Bo', 'Yi');
+        CREATE TABLE pets (id INT, pet VARCHAR(9)); INSERT INTO pets VALUES (1, 'cat');
+        CREATE TABLE toys (toy VARCHAR(9)); INSERT INTO toys VALUES ('ball');
+        CREATE VIEW joined AS SELECT * FROM people NATURAL JOIN pets;
+        CREATE VIEW crossed AS SELECT a, toy FROM people NATURAL LEFT JOIN toys;
+        CREATE VIEW ambiguous AS SELECT * FROM (SELECT CONCAT(a, pet) FROM people JOIN pets USING (id)) d;
+        CREATE VIEW captured AS SELECT id FROM people WHERE EXISTS (SELECT 1 FROM pets WHERE a = 'Ann');
+        SET sql_mode = 'ANSI_QUOTES,PIPES_AS_CONCAT,NO_BACKSLASH_ESCAPES,HIGH_NOT_PRECEDENCE';
+        CREATE VIEW moded AS SELECT "a", a || b AS whole, 'x\n' AS text, NOT id + 1 AS n FROM people;
+        SET sql_mode = DEFAULT;
+        ALTER TABLE pets ADD a VARCHAR(9) DEFAULT 'other'; ALTER TABLE toys ADD id INT"#;
+    run_all(conn, script).await;
+    for (view, expected) in [
+        ("joined", &["1|Ann|Lee|cat"][..]),
+        ("crossed", &["Ann|ball", "Bo|ball"]),
+        ("ambiguous", &["Anncat"]),
+        ("captured", &["1"]),
+        ("moded", &["Ann|AnnLee|x\\n|1", "Bo|BoYi|x\\n|1"]),
+    ] {
+        let query = format!("SELECT * FROM {view} ORDER BY 1");
+        assert_eq!(texts(conn, &query).await, expected, "{view}");
+        // mysqldump reads the columns first, for a placeholder.
+        run(conn, &format!("SHOW FIELDS FROM {view}")).await;
+        let create = rows(conn, &format!("SHOW CREATE VIEW {view}"))
+            .await
+            .remove(0)
+            .remove(1);
+        run_all(conn, &format!("DROP VIEW {view}; {create}")).await;
+        assert_eq!(texts(conn, &query).await, expected, "{create}");
+    }
 }

@@ -76,10 +76,11 @@ fn views(ctx: &SessionContext, filter: &VirtualFilter) -> Result<Vec<Row>> {
         let TableLike::View(schema, table) = &table else {
             continue;
         };
+        let database = schema.name.original.as_str();
+        let table = ctx.with_portable_query(database, table)?;
         let Some(view) = table.view.as_deref() else {
             continue;
         };
-        let database = schema.name.original.as_str();
         // The view's definition is shown only to users with SHOW VIEW.
         let shown = ctx
             .check(Privilege::ShowView, database, &table.name.original)

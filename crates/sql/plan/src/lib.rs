@@ -71,5 +71,7 @@ pub use privilege::{Privilege, PrivilegeChecker, PrivilegeExtent};
 pub use pushdown::{AggregatePushdown, Pushdown, Reduction, RowKeyBuilder};
 pub use scan_decoders::{EntryReader, ScanDecoders};
 pub use selectivity::part_within;
-pub use statement::{PlannedStatement, PlannedStatementKind, UsedVariables, WildcardExpansion};
+pub use statement::{
+    PlannedStatement, PlannedStatementKind, Resolution, Resolutions, UsedVariables, WildcardExpansion,
+};
 pub use table::{ResolvedTable, ResolvedView, VirtualColumn, VirtualTable, virtual_schema};

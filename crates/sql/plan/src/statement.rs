@@ -17,6 +17,9 @@ pub struct PlannedStatement {
     pub variables: UsedVariables,
     /// The column expansion of each `*`. Recorded only if the planner's `PlanMode::describing` is set.
     pub stars: Vec<WildcardExpansion>,
+    /// The meaning of the unqualified columns and NATURAL joins. Recorded only for the planner's
+    /// `PlanEnv::described_view`.
+    pub resolutions: Resolutions,
     /// Warnings about parts of the statement that the plan ignores. They are reported on every execution.
     pub warnings: Vec<Error>,
     /// Whether any scan has `TableScan::lock` set.
@@ -229,6 +232,8 @@ impl PlannedStatement {
 /// The variables and stored functions that a statement references.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct UsedVariables {
+    /// The database and name of each view that the statement reads.
+    pub views: std::collections::BTreeSet<(String, String)>,
     /// Whether the statement references any user variable.
     pub user: bool,
     /// The lowercase name of each referenced system variable, and whether the reference is to its global
@@ -254,4 +259,16 @@ pub struct WildcardExpansion {
     pub place: std::ops::Range<usize>,
     /// The table name and column name of each expanded column, using the query's aliases.
     pub columns: Vec<(String, String)>,
+}
+
+/// The resolved parts of a query, by the start and the end of their SQL text.
+pub type Resolutions = std::collections::BTreeMap<(usize, usize), Resolution>;
+
+/// The meaning of a part of a query that depends on the columns that its tables have.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Resolution {
+    /// An unqualified column, with the alias of its table.
+    Column { table: String, column: String },
+    /// A NATURAL join, with its common columns.
+    NaturalJoin(Vec<String>),
 }

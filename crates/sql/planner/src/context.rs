@@ -5,12 +5,13 @@ use crate::optimizer_switch::{Optimization, OptimizerSwitches};
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use ilmenite_catalog::ViewInfo;
 use ilmenite_catalog::{IndexInfo, RoutineInfo, RoutineKind};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{BuildOptions, EvalContext, ParameterTypes, UserVariable};
 use ilmenite_plan::{
-    LockMode, Privilege, PrivilegeChecker, PrivilegeExtent, ProbedRange, ResolvedTable, UsedVariables,
-    VirtualTable, WildcardExpansion,
+    LockMode, Privilege, PrivilegeChecker, PrivilegeExtent, ProbedRange, Resolutions, ResolvedTable,
+    UsedVariables, VirtualTable, WildcardExpansion,
 };
 use ilmenite_store::Timestamp;
 use ilmenite_types::FieldType;
@@ -119,6 +120,10 @@ pub struct PlanEnv<'a> {
     pub(crate) acting: RefCell<Vec<Option<Arc<dyn PrivilegeChecker + Send + Sync>>>>,
     /// The column expansion of each `*`, with its position in the SQL text.
     pub(crate) stars: RefCell<Vec<WildcardExpansion>>,
+    /// The view whose own query is the statement.
+    pub described_view: Option<&'a ViewInfo>,
+    /// See `PlannedStatement::resolutions`.
+    pub(crate) resolutions: RefCell<Resolutions>,
     pub(crate) warnings: RefCell<Vec<Error>>,
     pub(crate) parameter_types: RefCell<ParameterTypes>,
     /// See `PlannedStatement::needs_values`.
@@ -155,6 +160,8 @@ impl<'a> PlanEnv<'a> {
             has_locking_reads: Default::default(),
             locks_all_reads: false,
             stars: RefCell::default(),
+            described_view: None,
+            resolutions: RefCell::default(),
         }
     }
 

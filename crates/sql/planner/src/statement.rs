@@ -38,6 +38,7 @@ fn optimize(env: PlanEnv<'_>, mut logical: LogicalPlan) -> Result<PlannedStateme
         parameter_types: env.parameter_types.into_inner(),
         needs_values: env.needs_values.get(),
         stars: env.stars.into_inner(),
+        resolutions: env.resolutions.into_inner(),
         warnings: env.warnings.into_inner(),
     })
 }

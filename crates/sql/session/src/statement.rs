@@ -23,6 +23,7 @@ mod implicit_locks;
 mod index_probes;
 mod lock_wait;
 mod plan;
+mod portable_view;
 mod prepared;
 mod read_only;
 mod result_columns;

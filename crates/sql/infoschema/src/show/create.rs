@@ -70,6 +70,7 @@ pub(super) async fn table(ctx: &SessionContext, name: &TableName) -> Result<RowS
 /// Executes SHOW CREATE VIEW, and SHOW CREATE TABLE for a view.
 pub(super) fn view(ctx: &SessionContext, database: &str, table: &TableInfo) -> Result<RowSet> {
     ctx.check(Privilege::ShowView, database, &table.name.original)?;
+    let table = ctx.with_portable_query(database, table)?;
     let Some(view) = &table.view else {
         return Err(Error::wrong_object(format!("{database}.{}", table.name), "VIEW"));
     };

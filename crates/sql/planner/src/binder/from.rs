@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{CmpOp, Expr};
 use ilmenite_parser::sql::{self, IndexHint, JoinCondition, NamedTable, TableRef};
-use ilmenite_plan::{JoinKind, Privilege, PrivilegeExtent, ResolvedTable, named_partitions};
+use ilmenite_plan::{JoinKind, Privilege, PrivilegeExtent, Resolution, ResolvedTable, named_partitions};
 
 use super::derived_table::derived_source;
 use super::view::has_outer_join;
@@ -138,7 +138,7 @@ impl Binder<'_> {
                 names.sort_by_key(|l| first.iter().position(|column| same_name(&name(column), l)));
                 names
             }
-            Some(JoinCondition::Natural) => {
+            Some(JoinCondition::Natural(_)) => {
                 let is_listed = |column: &&VisibleColumn| !column.is_unlisted;
                 let names = first.iter().filter(is_listed).map(name);
                 names
@@ -151,7 +151,10 @@ impl Binder<'_> {
                     .collect()
             }
         };
-        let is_natural = matches!(constraint, Some(JoinCondition::Natural));
+        let is_natural = matches!(constraint, Some(JoinCondition::Natural(_)));
+        if let Some(JoinCondition::Natural(span)) = constraint {
+            self.note_resolution(*span, || Resolution::NaturalJoin(names.clone()));
+        }
         let find = |binder: &Self, columns: &[VisibleColumn], name: &str| -> Result<usize> {
             let block = &binder.blocks[level];
             let mut found = columns

@@ -17,7 +17,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{ColumnName, Expr, ExprBuilder, Op};
 use ilmenite_parser::sql::Expr as Ast;
 use ilmenite_plan::expr_analysis::walk;
-use ilmenite_plan::expr_text;
+use ilmenite_plan::{Resolution, expr_text};
 
 use super::block_scope::BlockScope;
 use super::expr_format::bare_key;
@@ -163,6 +163,13 @@ impl Binder<'_> {
 
     fn of_tables(&mut self, level: usize, name: &ColumnName<'_>, clause: Clause) -> Result<Option<Expr>> {
         let found = self.find_in_block(level, name, clause)?;
+        if let Some((source, _)) = found.filter(|_| name.table.is_none()) {
+            let source = &self.blocks[level].sources[source];
+            self.note_resolution(name.span, || Resolution::Column {
+                table: source.alias.clone(),
+                column: name.column.to_owned(),
+            });
+        }
         Ok(found.map(|(source, column)| self.blocks[level].column_expr(source, column)))
     }
 

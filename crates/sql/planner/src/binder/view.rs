@@ -10,7 +10,7 @@ use ilmenite_expr::{AggregateKind, BuildOptions, Expr, SortOrder};
 use ilmenite_parser::sql::{
     self, AstVisitor, Expr as Ast, OrderItem, Query, QueryBody, Select, SelectItem, TableRef, Walk,
 };
-use ilmenite_plan::{JoinKind, Privilege, PrivilegeExtent, ResolvedTable};
+use ilmenite_plan::{JoinKind, Privilege, PrivilegeExtent, Resolution, ResolvedTable};
 use ilmenite_types::{Collation, FieldType};
 
 use super::derived_table::{SharedReference, derived_source};
@@ -58,6 +58,8 @@ impl Binder<'_> {
             return Err(Error::view_recursive(name));
         }
         self.enter()?;
+        let used = (view.database.to_string(), view.info.name.original.clone());
+        self.env.variables.borrow_mut().views.insert(used);
         let checks_all = definition.check == ViewCheck::Cascaded
             || self.views.last().is_some_and(|around| around.checks_all);
         self.views.push(OpenView {
@@ -189,7 +191,8 @@ impl Binder<'_> {
         (database, table): (&str, &str),
         visible: &mut Vec<VisibleColumn>,
     ) -> Result<()> {
-        let view = self.views.last().and_then(|open| open.info.view.as_ref());
+        let open = self.views.last().and_then(|open| open.info.view.as_deref());
+        let view = open.or(self.env.described_view);
         let name = || format!("{database}.{table}").to_lowercase();
         if let Some(known) = view.and_then(|view| view.known_columns.get(&name())) {
             let found = self.env.context.table(database, table, true)?;
@@ -201,6 +204,14 @@ impl Binder<'_> {
             });
         }
         Ok(())
+    }
+
+    /// Records the meaning of a name or a join in the text of the view that is being described.
+    pub(super) fn note_resolution(&self, span: sql::Span, resolution: impl FnOnce() -> Resolution) {
+        if self.env.described_view.is_some() && self.views.is_empty() && !span.range().is_empty() {
+            let mut resolutions = self.env.resolutions.borrow_mut();
+            resolutions.insert((span.start, span.end), resolution());
+        }
     }
 
     /// Returns whether the view can be merged into this block. If the block has outer joins, the view must

@@ -30,12 +30,12 @@ pub const TEXT_MODES: u64 = SqlMode::ANSI_QUOTES
     | SqlMode::HIGH_NOT_PRECEDENCE;
 
 /// Returns the view's parsed query.
-fn statements(ctx: &SessionContext, view: &ViewInfo) -> Result<Arc<Statements>> {
+pub(super) fn statements(ctx: &SessionContext, view: &ViewInfo) -> Result<Arc<Statements>> {
     let mode: LexMode = stored_lex_mode(SqlMode(view.sql_mode));
     ctx.engine.parses.parse(view.select.as_bytes(), mode, &ctx.memory)
 }
 
-fn query_of(statements: &Statements) -> Result<&Statement> {
+pub(super) fn query_of(statements: &Statements) -> Result<&Statement> {
     match statements.first().map(|parsed| &parsed.statement) {
         Some(Parsed::Query(query)) => Ok(query),
         _ => Err(Error::bug("the view's definition is not a query")),
@@ -130,7 +130,7 @@ fn described_view(ctx: &SessionContext, database: &str, table: &TableInfo) -> Re
 }
 
 /// Plans the view's query against the current schema, with all privileges.
-fn describe(
+pub(super) fn describe(
     ctx: &SessionContext,
     table: &TableInfo,
     source: ViewSource<'_>,
@@ -151,7 +151,8 @@ fn describe(
     };
     let eval = eval_context(ctx, false, &[]);
     let options = view_options(table, build_options(ctx));
-    let env = PlanEnv::new(&view, options, eval, Timestamp::MAX, mode);
+    let mut env = PlanEnv::new(&view, options, eval, Timestamp::MAX, mode);
+    env.described_view = Some(source.view);
     let statements = statements(ctx, source.view)?;
     let planned = ilmenite_planner::plan(env, query_of(&statements)?)?;
     Ok((planned, tables))
