@@ -285,8 +285,7 @@ async fn write_definitions(
     let spec = ExportSpec {
         scope,
         snapshot,
-        // CSV is meant for people and cannot record a time zone, so it uses the session's zone. Other formats
-        // use UTC, which is unambiguous when daylight saving time repeats an hour.
+        // CSV is meant for people and cannot record a time zone, so it uses the session's zone.
         time_zone: match export.format {
             DataFormat::Csv => job_settings(ctx)?.time_zone,
             _ => "+00:00".into(),
@@ -352,7 +351,8 @@ async fn definitions(
                 Some(sequence) => reader.sequence_taken(sequence.counter).await?,
                 None => reader.counters(database.id, table.id).await?.0,
             };
-            let text = format!("{SCHEMA_SETTINGS}{};\n", create_text(table, name, taken));
+            let portable = ctx.with_portable_query(name, table)?;
+            let text = format!("{SCHEMA_SETTINGS}{};\n", create_text(&portable, name, taken));
             files.push((
                 format!("{stem}.{}-schema{kind}.sql", file_stem(&table.name.original)),
                 text,

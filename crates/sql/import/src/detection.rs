@@ -93,7 +93,8 @@ impl DetectedInput {
         if let Some(file) = import.first_file().filter(|_| format == DataFormat::Csv) {
             let mut reader = ImportFileReader::open(&import.uri, file, 0..file.bytes, cancel).await?;
             let (_, sample) = sample_of(&mut reader, &options).await?;
-            let detected = ImportDialect::detect(&sample, extension(file), &options, targets);
+            let name = file.split_compression_extension().0;
+            let detected = ImportDialect::detect(&sample, name, &options, targets);
             csv = Some(detected.map_err(|error| reader.cannot_read(error))?);
         }
         Ok(DetectedInput { options, csv })

@@ -247,7 +247,7 @@ impl Importer {
             && rows.first().is_some_and(|row| row.len() == names.len())
             && records.heading().is_none_or(|heading| heading.columns.is_empty())
         {
-            let matched = targets.match_names(names);
+            let matched = targets.match_names(names, false);
             mapping = Some(matched.map_err(|error| records.text.cannot_read(error))?);
         }
         if let Some(mapping) = mapping {

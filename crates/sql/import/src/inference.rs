@@ -10,7 +10,7 @@ use ilmenite_formats::{
 use ilmenite_parser::DataFormat;
 use tokio_util::sync::CancellationToken;
 
-use crate::detection::{check_options, extension, sample_of};
+use crate::detection::{check_options, sample_of};
 use crate::file_reader::ImportFileReader;
 use crate::records::{parquet_columns, record_limit};
 
@@ -50,7 +50,7 @@ async fn csv_columns(
     let (encoding, sample) = sample_of(file, options).await?;
     let detected = ImportDialect::detect(
         &sample,
-        extension(file.file()),
+        file.file().split_compression_extension().0,
         options,
         &ImportTargets::default(),
     );

@@ -88,16 +88,25 @@ impl ImportTargets {
         self.columns.get(at)?.field_type.as_ref()
     }
 
+    /// Returns whether none of `names` contains the name of a column in another position, as `sell_price` does `sell`.
+    pub(crate) fn are_unrelated(&self, names: &[String]) -> bool {
+        names.iter().enumerate().all(|(at, name)| {
+            let words = name.split(|letter: char| !letter.is_alphanumeric());
+            let columns = Vec::from_iter(words.filter_map(|word| self.position(word)));
+            columns.is_empty() || columns.contains(&at)
+        })
+    }
+
     /// Decides which column receives each of the fields that the file calls `names`.
     ///
-    /// Position decides if the file has one field for each column and no name contradicts that. Otherwise the
-    /// names decide, which fails if an unknown name might be meant for a column that would get no value.
-    pub fn match_names(&self, names: &[String]) -> Result<ColumnMapping> {
+    /// Position decides if the file has one field for each column, and `is_positional` or the names agree with that.
+    /// Otherwise the names decide, and each must be that of a column.
+    pub fn match_names(&self, names: &[String], is_positional: bool) -> Result<ColumnMapping> {
         let found: Vec<Option<usize>> = names.iter().map(|name| self.position(name)).collect();
         let is_in_order = found
             .iter()
             .enumerate()
-            .all(|(at, column)| column.is_none_or(|column| column == at));
+            .all(|(at, column)| column.map_or(is_positional, |column| column == at));
         let mut mapping = ColumnMapping::default();
         if self.is_specified {
             let is_moved = |(at, column): (usize, &Option<usize>)| {
@@ -128,35 +137,29 @@ impl ImportTargets {
                 )));
             }
         }
-        let unknown: Vec<&String> = names
+        let absent = self
+            .columns
             .iter()
-            .zip(&found)
-            .filter(|(_, at)| at.is_none())
-            .map(|pair| pair.0)
-            .collect();
+            .zip(&is_taken)
+            .filter(|(_, is_taken)| !**is_taken);
+        let unknown = names.iter().zip(&found).filter(|(_, at)| at.is_none());
+        if unknown.clone().next().is_some() {
+            let absent = Vec::from_iter(absent.map(|(column, _)| &column.name));
+            let others = match absent.is_empty() {
+                true => String::new(),
+                false => format!(", and the table has {}", list(absent.into_iter())),
+            };
+            return Err(Error(format!(
+                "the header does not match the table: the file has the unknown columns {}{others}; list the \
+                 columns in the file's order after the table name, with a variable for each that is to be \
+                 ignored, as in IMPORT INTO t (a, @unused, b)",
+                list(unknown.map(|(name, _)| name)),
+            )));
+        }
         let columns = self.columns.iter().zip(&is_taken).take(self.positional);
         let missing = columns.filter(|(column, is_taken)| !**is_taken && !column.is_automatic);
         let missing: Vec<&String> = missing.map(|(column, _)| &column.name).collect();
-        if !unknown.is_empty() && (!missing.is_empty() || unknown.len() == names.len()) {
-            return Err(Error(format!(
-                "the header does not match the table, by name or by order: the file has the unknown columns {}, \
-                 and the table has {}; list the columns in the file's order after the table name, as in IMPORT \
-                 INTO t (a, @unused, b)",
-                list(unknown.into_iter()),
-                list(
-                    self.columns
-                        .iter()
-                        .zip(&is_taken)
-                        .filter(|pair| !pair.1)
-                        .map(|pair| &pair.0.name)
-                ),
-            )));
-        }
-        if !unknown.is_empty() {
-            let names = list(unknown.into_iter());
-            let notice = format!("The header's columns {names} are not in the table and were ignored");
-            mapping.notices.push(notice);
-        } else if !missing.is_empty() {
+        if !missing.is_empty() {
             let names = list(missing.into_iter());
             let notice = format!("The header lacks the columns {names}, which get their defaults");
             mapping.notices.push(notice);

@@ -48,10 +48,20 @@ fn read_csv(
     options: &ImportOptions,
     chunk_bytes: usize,
 ) -> Result<FileContents> {
+    read_named_csv("data.csv", file, targets, options, chunk_bytes)
+}
+
+fn read_named_csv(
+    name: &str,
+    file: &[u8],
+    targets: &ImportTargets,
+    options: &ImportOptions,
+    chunk_bytes: usize,
+) -> Result<FileContents> {
     let head = Bytes::copy_from_slice(&file[..file.len().min(SAMPLE_BYTES)]);
     let encoding = TextEncoding::detect(&head, options.character_set.as_deref())?;
     let sample = encoding.sample(&head, head.len() == file.len())?;
-    let (dialect, layout) = ImportDialect::detect(&sample, "csv", options, targets)?;
+    let (dialect, layout) = ImportDialect::detect(&sample, name, options, targets)?;
     let mut reader = RecordReader::lenient(&dialect, &layout, (true, true), 1 << 20);
     let (mut decoder, mut rows) = (TextDecoder::new(encoding, true), Vec::new());
     let mut notices = [dialect.notices.clone(), layout.mapping.notices.clone()].concat();
@@ -91,10 +101,6 @@ fn read_csv(
                 let value = match FieldInterpreter::new(field_type, &dialect.notation).interpret(&field) {
                     Interpretation::Unchanged => field,
                     Interpretation::Rewritten(value) => value,
-                    Interpretation::Doubtful(reason) => {
-                        notices.push(reason.into());
-                        field
-                    }
                     Interpretation::Refused(reason) => return Err(Error::of(reason)),
                 };
                 row[column] = text_of(&value);

@@ -118,6 +118,7 @@ pub(crate) struct CsvWriter {
     pub out: Vec<u8>,
     csv: CsvDialect,
     types: Vec<FieldType>,
+    zone: TimeZone,
     null: Vec<u8>,
     /// For each byte value, whether it has a special meaning in an unquoted field.
     special: [bool; 256],
@@ -156,6 +157,7 @@ impl CsvWriter {
                 ..csv.clone()
             },
             special,
+            zone: content.zone.0.clone(),
             text: Vec::new(),
         };
         if csv.has_byte_order_mark {
@@ -175,6 +177,9 @@ impl CsvWriter {
             }
             self.text.clear();
             write_exactly(value, &self.types[at], &mut self.text);
+            if let Some(offset) = needed_offset(value, &self.types[at], &self.zone) {
+                self.text.extend_from_slice(offset.as_bytes());
+            }
             let is_plain = is_number(value) || matches!(value, Datum::Time(_) | Datum::Duration(_));
             let is_special = || self.text.iter().any(|byte| self.special[usize::from(*byte)]);
             match value {

@@ -113,9 +113,7 @@ pub enum Interpretation {
     Unchanged,
     /// MySQL's rules apply to this value instead.
     Rewritten(Datum),
-    /// MySQL's rules apply, but the writer may have meant something else.
-    Doubtful(&'static str),
-    /// MySQL's rules would probably store a wrong value.
+    /// MySQL's rules could store a value that the writer did not mean.
     Refused(&'static str),
 }
 
@@ -275,8 +273,8 @@ impl FieldInterpreter {
         if parsed.complete && parsed.value.truncate_to(0) != parsed.value {
             Interpretation::Refused(FRACTION)
         } else if !self.notation.is_decimal_specified && is_grouped(!self.notation.has_decimal_comma) {
-            Interpretation::Doubtful(
-                "was read with a decimal separator; if it means thousands, specify decimal_separator",
+            Interpretation::Refused(
+                "can have a decimal separator or a thousands separator; specify decimal_separator",
             )
         } else {
             interpreted

@@ -1,8 +1,6 @@
 //! Applies the rules for a field that go beyond the conversion to its column's type, and adds the location and
 //! the probable cause to the errors of an import.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use ilmenite_catalog::ColumnInfo;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::EvalContext;
@@ -35,25 +33,15 @@ pub struct LoadInput {
     pub place: String,
 }
 
-/// The interpreter of one column, and whether a doubtful value has been reported for the column.
-pub(super) struct ColumnRules(FieldInterpreter, AtomicBool);
-
-impl ColumnRules {
-    pub(super) fn keeps_canonical(&self) -> bool {
-        self.0.keeps_canonical()
-    }
-}
-
 impl LoadInput {
-    pub(super) fn column_rules(&self, column: &FieldType) -> Option<ColumnRules> {
-        let interpreter = match &self.rules {
-            FieldRules::Plain | FieldRules::LoadData => return None,
+    pub(super) fn column_rules(&self, column: &FieldType) -> Option<FieldInterpreter> {
+        match &self.rules {
+            FieldRules::Plain | FieldRules::LoadData => None,
             FieldRules::Csv { notation, .. } | FieldRules::Parquet(notation) => {
-                FieldInterpreter::new(column, notation)
+                Some(FieldInterpreter::new(column, notation))
             }
-            FieldRules::Dump { is_binary } => FieldInterpreter::for_dump(column, *is_binary),
-        };
-        Some(ColumnRules(interpreter, AtomicBool::new(false)))
+            FieldRules::Dump { is_binary } => Some(FieldInterpreter::for_dump(column, *is_binary)),
+        }
     }
 
     pub(super) fn is_csv(&self) -> bool {
@@ -108,7 +96,7 @@ impl LoadInput {
     #[inline]
     pub(super) fn convert(
         &self,
-        ColumnRules(interpreter, has_doubt): &ColumnRules,
+        interpreter: &FieldInterpreter,
         (column, field): (&ColumnInfo, &Datum),
         eval: &EvalContext,
         convert: impl FnOnce(Datum) -> Result<Datum>,
@@ -121,17 +109,6 @@ impl LoadInput {
         let value = match interpreter.interpret(field) {
             Interpretation::Unchanged => field.clone(),
             Interpretation::Rewritten(value) => value,
-            Interpretation::Doubtful(reason) => {
-                if !has_doubt.swap(true, Ordering::Relaxed) {
-                    let doubt = format!(
-                        "Ambiguous value for column '{}' at row {}",
-                        column.name,
-                        eval.row_number()
-                    );
-                    eval.warn(about(Error::import_notice(doubt), reason));
-                }
-                field.clone()
-            }
             Interpretation::Refused(reason) => {
                 eval.lossy(about(incorrect_value(column, field, eval), reason))?;
                 field.clone()

@@ -9,6 +9,7 @@ use ilmenite_codec::encode_record_key;
 use ilmenite_codec::row::RowWriter;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{EvalContext, FastTextConverter, UserVariable, convert_for_column};
+use ilmenite_formats::FieldInterpreter;
 use ilmenite_formats::{CsvSyntax, LoadDataClauses, Record, RecordReader};
 use ilmenite_parser::LoadData;
 use ilmenite_plan::{LoadItem, LoadPlan};
@@ -17,7 +18,7 @@ use ilmenite_table::WritableTable;
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use super::encoding::{binary_value, text_value, variable_value};
-use super::field_rules::{ColumnRules, LoadInput};
+use super::field_rules::LoadInput;
 use crate::dml::auto_increment::{ReservedIds, RowNumbering, id_of, is_no_id, set_id};
 use crate::dml::batch::WRITE_ROWS;
 use crate::dml::column_values::{
@@ -70,7 +71,7 @@ pub(super) struct TextRows<'a> {
     eval: &'a EvalContext,
     input: LoadInput,
     /// The rules of each column, or nothing if only the conversion to the column's type applies.
-    rules: Vec<ColumnRules>,
+    rules: Vec<FieldInterpreter>,
     /// Whether a default or SET expression may have to wait, for example to fetch a sequence value.
     waits: bool,
     /// The SQL type of the raw fields.
@@ -119,7 +120,7 @@ impl<'a> TextRows<'a> {
         // No fast conversion exists for the type NULL.
         let never = FieldType::new(TypeCode::Null);
         let fast = columns.enumerate().map(|(at, column)| {
-            let is_allowed = rules.get(at).is_none_or(ColumnRules::keeps_canonical);
+            let is_allowed = rules.get(at).is_none_or(FieldInterpreter::keeps_canonical);
             FastTextConverter::new(&text_type, if is_allowed { &column.field_type } else { &never })
         });
         TextRows {

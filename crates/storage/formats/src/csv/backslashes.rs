@@ -20,9 +20,9 @@ pub(super) enum Backslashes {
     Specified,
     /// The sample shows that backslashes are ordinary characters.
     Literal,
-    /// The sample shows that backslashes are escape characters.
+    /// The sample or the file's name shows that backslashes are escape characters.
     Escapes,
-    /// The sample shows neither, so backslashes are escape characters, as in MySQL.
+    /// The sample shows neither, so a record with a backslash must show it.
     Assumed,
 }
 
@@ -35,11 +35,19 @@ pub(super) struct BackslashEvidence {
     /// Whether an unquoted field consists of `\N`.
     pub has_null: bool,
     pub has_doubled: bool,
-    /// Whether a backslash precedes a line break.
-    pub joins_lines: bool,
 }
 
+/// Completes a sentence about a backslash.
+pub(super) const AMBIGUOUS_BACKSLASH: &str = "may be an escape character; add WITH fields_escaped_by = '\\\\' if it is, and \
+     otherwise fields_escaped_by = ''";
+
 impl BackslashEvidence {
+    /// Returns whether the text has what only an escaping program writes. Doubled backslashes prove nothing, because
+    /// they also occur in regular expressions and network paths.
+    pub(super) fn shows_escapes(&self) -> bool {
+        self.has_null && !self.seems_literal
+    }
+
     /// Examines the unparsed text of one record.
     pub(super) fn add(&mut self, record: &[u8], syntax: &CsvSyntax) {
         let bounds_field = |byte: Option<&u8>| {
@@ -68,7 +76,6 @@ impl BackslashEvidence {
             let is_json = quoted.is_some_and(|text| JSON_STARTS.iter().any(|start| text.starts_with(start)));
             let is_drive = matches!(before, [start @ .., b'C'..=b'H' | b'c'..=b'h', b':']
                 if bounds_field(start.last()) || is_quote(start.last()));
-            self.joins_lines |= matches!(after, [b'\r' | b'\n', ..]);
             match after {
                 [b'\\', ..] => self.has_doubled = true,
                 [b'N', rest @ ..]

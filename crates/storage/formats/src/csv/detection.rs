@@ -2,13 +2,13 @@
 
 use std::cmp::Ordering;
 
-use super::backslashes::{BackslashEvidence, Backslashes};
+use super::backslashes::{AMBIGUOUS_BACKSLASH, BackslashEvidence, Backslashes};
 use super::dialect::{ImportDialect, ImportOptions, literal};
 use super::layout::{CsvLayout, FileHead, HEAD_RECORDS};
 use super::sample::{SampleRecord, TextSample, usual_width};
 use crate::columns::ImportTargets;
 use crate::values::{NotationEvidence, looks_like_value};
-use crate::{Result, excerpt};
+use crate::{Error, Result, excerpt};
 
 /// The separators that are tried, in order of preference.
 const SEPARATORS: [&str; 4] = [",", ";", "\t", "|"];
@@ -35,11 +35,10 @@ struct Detector<'a> {
 }
 
 impl ImportDialect {
-    /// Detects the dialect and the layout of a job's first file. `extension` is that of the file's name, apart
-    /// from compression.
+    /// Detects the dialect and the layout of a job's first file. `name` has no extension for compression.
     pub fn detect(
         sample: &TextSample,
-        extension: &str,
+        name: &str,
         options: &ImportOptions,
         targets: &ImportTargets,
     ) -> Result<(ImportDialect, CsvLayout)> {
@@ -49,15 +48,19 @@ impl ImportDialect {
             targets,
             dialect: ImportDialect::specified(options),
         };
+        let (stem, extension) = name.rsplit_once('.').unwrap_or_default();
         if options.separator.is_none() {
-            detector.choose_separator(extension);
+            detector.choose_separator(extension)?;
         }
         if options.quote.is_none() {
-            detector.choose_quote();
+            detector.check_quote()?;
         }
-        detector.choose_padding();
+        detector.choose_padding()?;
+        if options.escape.is_none() && detector.is_export(stem) {
+            detector.dialect.backslashes = Backslashes::Escapes;
+        }
         if detector.is_escape_open() {
-            detector.choose_escape();
+            detector.choose_escape()?;
         }
         let layout = CsvLayout::detect(sample, &detector.dialect, options, targets)?;
         detector.choose_notation(&layout);
@@ -83,10 +86,10 @@ impl Detector<'_> {
         }
     }
 
-    fn choose_separator(&mut self, extension: &str) {
+    fn choose_separator(&mut self, extension: &str) -> Result<()> {
         if let Some(declared) = self.sample.declared_separator() {
             self.dialect.separator = char::from(declared).into();
-            return;
+            return Ok(());
         }
         let mut candidates = SEPARATORS;
         let is_named = ["tsv", "tab"]
@@ -115,15 +118,16 @@ impl Detector<'_> {
                     _ => {}
                 }
             }
-            self.dialect.notices.extend(rival.map(|rival| {
-                format!(
-                    "Both {} and {} fit as the separator, and the former was used; specify fields_terminated_by",
+            if let Some(rival) = rival {
+                return Err(Error(format!(
+                    "both {} and {} fit as the separator; specify fields_terminated_by",
                     literal(best),
                     literal(rival)
-                )
-            }));
+                )));
+            }
         }
         self.dialect.separator = best.into();
+        Ok(())
     }
 
     /// Scores a separator with the better meaning of backslashes, which is only determined afterwards.
@@ -182,10 +186,10 @@ impl Detector<'_> {
         })
     }
 
-    /// Switches to single quotes if they enclose every text in the first rows.
-    fn choose_quote(&mut self) {
+    /// Fails if single quotes may enclose the fields.
+    fn check_quote(&self) -> Result<()> {
         if memchr::memchr(b'\'', &self.sample.text).is_none() {
-            return;
+            return Ok(());
         }
         let single = ImportDialect {
             quote: Some(b'\''),
@@ -210,20 +214,20 @@ impl Detector<'_> {
                 .iter()
                 .all(|row| !row.is_malformed && row.fits(expected) && is_enclosed(row))
         {
-            self.dialect.quote = single.quote;
-            self.dialect.notices.push(format!(
-                "The single quotes in '{}' were read as enclosing the fields; specify fields_enclosed_by if they \
-                 belong to the values",
+            return Err(Error(format!(
+                "the single quotes in '{}' may enclose the fields; add WITH fields_enclosed_by = '\\'' if they do, \
+                 and otherwise fields_enclosed_by = ''",
                 excerpt(self.raw(&rows[0]))
-            ));
+            )));
         }
+        Ok(())
     }
 
     /// Skips the spaces after separators if every separator is followed by a space or a quote.
-    fn choose_padding(&mut self) {
+    fn choose_padding(&mut self) -> Result<()> {
         let padded = format!("{} ", self.dialect.separator);
         if padded.ends_with("  ") || memchr::memmem::find(&self.sample.text, padded.as_bytes()).is_none() {
-            return;
+            return Ok(());
         }
         let mut trial = ImportDialect {
             is_padded: true,
@@ -248,20 +252,39 @@ impl Detector<'_> {
             }
         }
         if spaces < 2 || others > 0 || self.expected_fields(&head) < 2 {
-            return;
+            return Ok(());
         }
         self.dialect.is_padded = self.options.separator.is_none();
         if !self.dialect.is_padded {
             let notice = "A space follows every separator and was kept; omit fields_terminated_by to skip it";
             self.dialect.notices.push(notice.into());
         } else if head.header.is_none() {
-            let notice =
-                "The space after every separator was skipped; specify fields_terminated_by to keep it";
-            self.dialect.notices.push(notice.into());
+            return Err(Error(format!(
+                "a space follows every separator; add WITH fields_terminated_by = {} to skip it, or {} to keep it",
+                literal(&padded),
+                literal(&self.dialect.separator)
+            )));
         }
+        Ok(())
     }
 
-    fn choose_escape(&mut self) {
+    /// Returns whether the file is named like a file of `EXPORT`, as in `shop.orders.0000000000000`, and is not in
+    /// RFC 4180 format. Such a file has escapes.
+    fn is_export(&self, stem: &str) -> bool {
+        let number = stem.rsplit_once('.').map_or("", |(_, number)| number);
+        let is_numbered =
+            number.len() >= 9 && number.starts_with('0') && number.bytes().all(|byte| byte.is_ascii_digit());
+        let ends_with_crlf =
+            |record: &SampleRecord| self.sample.text[record.range.clone()].ends_with(b"\r\n");
+        is_numbered
+            && !self
+                .head(&self.dialect)
+                .records
+                .first()
+                .is_some_and(ends_with_crlf)
+    }
+
+    fn choose_escape(&mut self) -> Result<()> {
         let literal = ImportDialect {
             escape: None,
             backslashes: Backslashes::Literal,
@@ -284,13 +307,13 @@ impl Detector<'_> {
             Ordering::Less => Backslashes::Escapes,
             Ordering::Greater => Backslashes::Literal,
             Ordering::Equal if evidence.is_literal => Backslashes::Literal,
+            Ordering::Equal if self.dialect.backslashes == Backslashes::Escapes => Backslashes::Escapes,
             Ordering::Equal if evidence.seems_literal && !evidence.has_null && !evidence.has_doubled => {
-                let notice = "Backslashes were read as ordinary characters; add WITH fields_escaped_by = '\\\\' \
-                              if they are escape characters";
-                self.dialect.notices.push(notice.into());
-                Backslashes::Literal
+                return Err(Error(format!(
+                    "the file has a backslash that {AMBIGUOUS_BACKSLASH}"
+                )));
             }
-            Ordering::Equal if evidence.has_null && !evidence.seems_literal => Backslashes::Escapes,
+            Ordering::Equal if evidence.shows_escapes() => Backslashes::Escapes,
             Ordering::Equal => Backslashes::Assumed,
         };
         self.dialect.backslashes = backslashes;
@@ -298,6 +321,7 @@ impl Detector<'_> {
             .dialect
             .escape
             .filter(|_| backslashes != Backslashes::Literal);
+        Ok(())
     }
 
     /// Determines the decimal separator and the order of day and month from values that allow only one reading.

@@ -67,7 +67,11 @@ impl CsvLayout {
             let names_rows =
                 head.rows().is_empty() || head.rows().iter().any(|row| row.fits(layout.header.len()));
             if names_rows || !head.rows().iter().any(|row| row.fits(targets.positional)) {
-                layout.mapping = targets.match_names(&layout.header)?;
+                // `skip_rows` declares a line irrelevant, and `header` declares one whose names are all foreign.
+                let is_declared =
+                    header.range.start < head.skipped_bytes || (options.header && head.matched == 0);
+                let is_positional = is_declared && targets.are_unrelated(&layout.header);
+                layout.mapping = targets.match_names(&layout.header, is_positional)?;
             }
             layout
                 .mapping
@@ -77,17 +81,17 @@ impl CsvLayout {
             && options.skip_rows.is_none()
             && !matched_names(first, targets).is_empty()
         {
-            layout.mapping.notices.push(format!(
-                "The first line '{}' contains a column name, but was read as a row; add WITH header if it is a \
+            return Err(Error(format!(
+                "the first line '{}' contains a column name, but could be a row; add WITH header if it is a \
                  header, and otherwise skip_rows = 0",
                 excerpt(sample.text[first.range.clone()].trim_ascii_end())
-            ));
+            )));
         } else if options.skip_rows.is_none() && head.has_words_above_values(targets) {
-            layout.mapping.notices.push(format!(
-                "The first line '{}' has words where the other lines have numbers or dates, but was read as a \
-                 row; add WITH header if it is a header, and otherwise skip_rows = 0",
+            return Err(Error(format!(
+                "the first line '{}' has words where the other lines have numbers or dates; add WITH header if it \
+                 is a header, and otherwise skip_rows = 0",
                 excerpt(sample.text[head.rows()[0].range.clone()].trim_ascii_end())
-            ));
+            )));
         } else if options.header && !sample.is_whole {
             return Err(Error::of(
                 "no header was found at the start of the file; check skip_rows",

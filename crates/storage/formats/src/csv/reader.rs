@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use ilmenite_types::{Charset, Datum};
 
-use super::backslashes::{BackslashEvidence, Backslashes};
+use super::backslashes::{AMBIGUOUS_BACKSLASH, BackslashEvidence, Backslashes};
 use super::dialect::ImportDialect;
 use super::layout::CsvLayout;
 use super::syntax::{CsvSyntax, Record, RecordCursor, StrayQuotes};
@@ -67,7 +67,6 @@ enum NoticeKind {
     Header,
     Total,
     Quote,
-    Backslash,
 }
 
 impl RecordReader {
@@ -213,8 +212,7 @@ impl RecordReader {
                 return Err(self.too_long());
             }
             if has_escapes || strays > StrayQuotes::Nested {
-                let is_cut = record.as_ref().is_some_and(|record| record.cut);
-                self.review(strays, has_escapes, is_cut)?;
+                self.review(strays, has_escapes)?;
             }
             return Ok(record);
         }
@@ -268,7 +266,7 @@ impl RecordReader {
     }
 
     /// Reports the stray quotes and escape sequences of the record that was just read.
-    fn review(&mut self, strays: StrayQuotes, has_escapes: bool, is_cut: bool) -> Result<()> {
+    fn review(&mut self, strays: StrayQuotes, has_escapes: bool) -> Result<()> {
         let Some(lenient) = &self.lenient else {
             return Ok(());
         };
@@ -282,13 +280,6 @@ impl RecordReader {
             return Err(Error(format!(
                 "'{}' has a backslash that is not an escape sequence; if backslashes are ordinary characters in \
                  this file, add WITH fields_escaped_by = '', and otherwise fields_escaped_by = '\\\\'",
-                self.excerpt()
-            )));
-        }
-        if is_cut && evidence.joins_lines && backslashes == Backslashes::Assumed {
-            return Err(Error(format!(
-                "'{}' has too many fields, because a backslash at the end of a line joins it with the next; if \
-                 backslashes are ordinary characters in this file, add WITH fields_escaped_by = ''",
                 self.excerpt()
             )));
         }
@@ -308,14 +299,11 @@ impl RecordReader {
                 )
             });
         }
-        if has_escapes && backslashes == Backslashes::Assumed {
-            self.notice(NoticeKind::Backslash, |reader| {
-                format!(
-                    "The backslash in '{}' was read as an escape character; add WITH fields_escaped_by = '' if \
-                     it is an ordinary character",
-                    reader.excerpt()
-                )
-            });
+        if has_escapes && backslashes == Backslashes::Assumed && !evidence.shows_escapes() {
+            let excerpt = self.excerpt();
+            return Err(Error(format!(
+                "the backslash in '{excerpt}' {AMBIGUOUS_BACKSLASH}"
+            )));
         }
         Ok(())
     }

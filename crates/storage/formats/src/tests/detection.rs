@@ -41,7 +41,7 @@ fn separator_and_padding_are_detected() {
         ("sep=^\n1^a;b\n", "1|a;b", ""),
         ("id, tag\n1, \"a, b\"\n2, c\n", "1|a, b / 2|c", ""),
         ("1, a\n2,b\n", "1| a / 2|b", ""),
-        ("1,'a,b'\n2,'it''s'\n", "1|a,b / 2|it's", "fields_enclosed_by"),
+        ("1,'a,b'\n2,'it''s'\n", "error", "fields_enclosed_by"),
         ("1,'tis\n2,'twas\n", "1|'tis / 2|'twas", ""),
         ("1,a,\n2,", "1|a / 2|", ""),
         ("id;tag;;;\n1;a;;;\n", "1|a", ""),
@@ -111,17 +111,14 @@ fn backslashes_are_escapes_only_if_the_file_allows_it() {
         ("1,D:\\temp\\notes\n2,\\N\n", "1|D:\\temp\\notes / 2|-", ""),
         ("1,\\\\host\\share\n", "1|\\\\host\\share", ""),
         ("1,\"dir\\\"\n2,\"b\"\n", "1|dir\\ / 2|b", ""),
-        (
-            "1,\"{\"\"a\"\": \"\"x\\ny\"\"}\"\n",
-            "1|{\"a\": \"x\\ny\"}",
-            "fields_escaped_by",
-        ),
-        ("1,SALES\\rita\n", "1|SALES\\rita", "fields_escaped_by"),
+        ("1,\"{\"\"a\"\": \"\"x\\ny\"\"}\"\n", "error", "fields_escaped_by"),
+        ("1,SALES\\rita\n", "error", "fields_escaped_by"),
         ("1,\"say \\\"hi\\\"\\n\"\n", "1|say \"hi\"\n", ""),
         ("1,a\\,b\n", "1|a,b", ""),
         ("1,a\\\n2,\" \"\n", "error", "fields_escaped_by = ''"),
         ("1,\"a\\tb\\\\\"\n2,\\N\n", "1|a\tb\\ / 2|-", ""),
-        ("1,a\n2,a\\tb\n", "1|a / 2|a\tb", "line 2: The backslash"),
+        ("1,a\n2,a\\tb\n", "error", "the backslash in '2,a"),
+        ("1,\"a\\\\b\"\n", "error", "fields_escaped_by"),
     ];
     check("id:int path", &ImportOptions::default(), &cases);
     let specified = ImportOptions {
@@ -157,8 +154,8 @@ fn header_and_titles_do_not_become_rows() {
         ),
         (
             "note,city,post_code,\nx,Oslo,0150,\n",
-            "Oslo|0150",
-            "('note') are not in the table",
+            "error",
+            "unknown columns ('note')",
         ),
         ("post_code\n0150\n", "-|0150", "lacks the columns ('city')"),
         (
@@ -167,11 +164,7 @@ fn header_and_titles_do_not_become_rows() {
             "line 3: A repetition",
         ),
         ("city,Oslo\n", "city|Oslo", "add WITH header"),
-        (
-            "town,zip\nOslo,0150\nRome,00184\n",
-            "town|zip / Oslo|0150 / Rome|00184",
-            "add WITH header",
-        ),
+        ("town,zip\nOslo,0150\nRome,00184\n", "error", "add WITH header"),
         (
             "Hull,HU1\nOslo,0150\nBath,BA1\n",
             "Hull|HU1 / Oslo|0150 / Bath|BA1",
@@ -191,7 +184,7 @@ fn header_and_titles_do_not_become_rows() {
     };
     let cases = [
         ("post_code,city\n0150,Oslo\n", "Oslo|0150", ""),
-        ("city,zip\nOslo,0150\n", "Oslo|0150", ""),
+        ("city,zip\nOslo,0150\n", "error", "unknown columns ('zip')"),
         ("zip,city\n0150,Oslo\n", "error", "unknown columns ('zip')"),
         (
             "sep=;\ncity;post_code\nOslo;0150\n",
@@ -201,6 +194,8 @@ fn header_and_titles_do_not_become_rows() {
         ("A \"title\nOslo,0150\n", "Oslo|0150", ""),
     ];
     check("city post_code", &skipping(1), &cases);
+    let prices = [("id,sell_price,buy_price\n1,9,5\n", "error", "sell_price")];
+    check("id:int buy:int sell:int", &ImportOptions::default(), &prices);
     check(
         "city post_code",
         &skipping(0),

@@ -224,7 +224,8 @@ fn random_exports_are_read_back() {
             rows.push(vec![Some(id.to_string()), text(), text()]);
         }
         let file = export(&csv, &rows);
-        let read = read_csv(
+        let read = read_named_csv(
+            "shop.t.0000000000000.csv",
             &file,
             &table("id:int left right"),
             &options,

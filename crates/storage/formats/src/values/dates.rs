@@ -209,9 +209,7 @@ pub(crate) fn interpret_date(
     if after_digits.is_empty() || is_number {
         return match digits.len() {
             8 | 14 => Interpretation::Unchanged,
-            6 | 12 => Interpretation::Doubtful(
-                "was read as a date that starts with a short year; specify date_format",
-            ),
+            6 | 12 => Interpretation::Refused(AMBIGUOUS),
             _ => Interpretation::Refused(
                 "is a number and not a date; convert a spreadsheet's serial number or a Unix time with a SET clause",
             ),
@@ -236,9 +234,6 @@ pub(crate) fn interpret_date(
         ([.., 4], None) if first == second => rewritten(ordered(third, first, second)),
         // Only a year can be greater than 31.
         _ if first > 31 => Interpretation::Unchanged,
-        ([2, _, 1 | 2], None) if text[2] == b'-' => {
-            Interpretation::Doubtful("was read as a date in the order year, month, day; specify date_format")
-        }
         _ => Interpretation::Refused(AMBIGUOUS),
     }
 }

@@ -2,14 +2,13 @@
 
 use super::*;
 
-/// Returns the rewritten text, `=` for an unchanged field, `?` for a doubtful one and `!` for a refused one.
+/// Returns the rewritten text, `=` for an unchanged field and `!` for a refused one.
 fn interpreted(code: TypeCode, notation: &ValueNotation, text: &str) -> String {
     let column = FieldType::new(code);
     match FieldInterpreter::new(&column, notation).interpret(&Datum::text(text)) {
         Interpretation::Unchanged => "=".into(),
         Interpretation::Rewritten(Datum::Null) => "NULL".into(),
         Interpretation::Rewritten(value) => String::from_utf8(value.to_text(&column).unwrap()).unwrap(),
-        Interpretation::Doubtful(_) => "?".into(),
         Interpretation::Refused(_) => "!".into(),
     }
 }
@@ -41,7 +40,7 @@ fn separators_in_numbers_are_accepted_only_if_unambiguous() {
     check(
         TypeCode::Long,
         &point,
-        "1.234 -> ! | 12.0 -> = | 1.000 -> ? | 1.5E+01 -> 1.5E+01 | 15e-1 -> ! | true -> 1",
+        "1.234 -> ! | 12.0 -> = | 1.000 -> ! | 1.5E+01 -> 1.5E+01 | 15e-1 -> ! | true -> 1",
     );
     check(TypeCode::Tiny, &point, "FALSE -> 0 | t -> 1 | No -> 0 | 2 -> =");
     let mut comma = ValueNotation {
@@ -62,7 +61,7 @@ fn dates_are_rewritten_only_if_their_order_is_certain() {
     let mut notation = ValueNotation::default();
     for cases in [
         "2021-02-03 04:05:06.7 -> = | 20210203 -> = | 0000-00-00 -> = | 99-12-31 -> = |  -> NULL",
-        "21-02-03 -> ? | 210203 -> ? | 03.02.21 -> ! | 2/3/21 4:05 -> ! | 2/3/2021 -> ! | 44230 -> !",
+        "21-02-03 -> ! | 210203 -> ! | 03.02.21 -> ! | 2/3/21 4:05 -> ! | 2/3/2021 -> ! | 44230 -> !",
         "3 Feb 2021 -> 2021-02-03 | March 4, 2021 12:05 am -> 2021-03-04 00:05:00 | 3-Feb-21 -> =",
         "2021-02-03T04:05:06Z -> 2021-02-03 04:05:06+00:00 | 2021/2/3 04:05+0130 -> 2021-02-03 04:05:00+01:30",
     ] {
