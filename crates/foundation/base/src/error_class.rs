@@ -23,6 +23,15 @@ pub enum ErrorClass {
 }
 
 impl ErrorClass {
+    /// Returns what the server's log shows of an error of this class. The message of an error that data caused is
+    /// withheld, because it can contain row values.
+    pub fn loggable(self, error: &impl std::fmt::Display) -> String {
+        match self {
+            ErrorClass::User => "caused by the statement or its data; the status has the message".into(),
+            _ => error.to_string(),
+        }
+    }
+
     pub fn as_str(self) -> &'static str {
         match self {
             ErrorClass::Transient => "transient",

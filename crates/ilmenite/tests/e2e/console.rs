@@ -251,7 +251,7 @@ async fn console_rejects_requests_without_a_valid_session() {
 
         // Reject foreign host names that resolve to this server (DNS rebinding).
         for host in ["evil.example", "127.0.0.1.evil.example", "evil.example:10080", ""] {
-            for path in ["/", "/login", "/status", "/metrics", "/api/ddl/jobs"] {
+            for path in ["/", "/login", "/status", "/metrics", "/api/v1/jobs"] {
                 let headers = [("Host", host), ("Cookie", root.cookie.as_str())];
                 let answer = request(to, &format!("GET {path}"), &headers, "").await;
                 assert_eq!(answer.status, 421, "{path} of {host:?}: {answer:?}");
@@ -463,7 +463,7 @@ async fn console_prevents_html_and_sql_injection() {
 }
 
 /// Returns a non-loopback IPv4 address of this machine, if it has one.
-fn own_address() -> Option<std::net::IpAddr> {
+pub(crate) fn own_address() -> Option<std::net::IpAddr> {
     let output = std::process::Command::new("hostname").arg("-I").output().ok()?;
     let addresses = String::from_utf8(output.stdout).ok()?;
     let mut parsed = addresses
@@ -487,7 +487,7 @@ async fn remote_requests_require_tls_and_authentication() {
         let mut conn = server.connect().await;
         run(&mut conn, "CREATE USER watcher IDENTIFIED BY 'w'").await;
         let to = SocketAddr::new(own, server.status_address().port());
-        for path in ["/", "/login", "/status", "/metrics", "/api/ddl/jobs"] {
+        for path in ["/", "/login", "/status", "/metrics", "/api/v1/jobs"] {
             let answer =
                 request_from(own, to, &format!("GET {path}"), &[("Authorization", &bearer)], "").await;
             assert_eq!(answer.status, 308, "{path}: {answer:?}");
@@ -524,7 +524,6 @@ async fn remote_requests_require_tls_and_authentication() {
             ("/metrics", TOKEN, " 200"),
             ("/status", TOKEN, " 200"),
             ("/metrics", &TOKEN[1..], " 401"),
-            ("/api/ddl/jobs", TOKEN, " 401"),
             ("/api/v1/jobs", TOKEN, " 401"),
         ] {
             let header = format!("Authorization: Bearer {token}");

@@ -31,6 +31,7 @@ mod monitoring;
 mod object_stores;
 mod parameters;
 mod partitioning;
+mod privacy;
 mod procedures;
 mod process;
 mod programs;

@@ -7,6 +7,14 @@ use mysql_async::prelude::Queryable;
 
 use crate::support::{Server, code, rows, run, value, wait_until};
 
+async fn logging_server() -> Server {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    assert_eq!(value(conn, "SELECT @@slow_query_log").await, "0");
+    run(conn, "SET GLOBAL slow_query_log = ON").await;
+    server
+}
+
 async fn read_log(conn: &mut Conn) -> String {
     run(conn, "FLUSH SLOW LOGS").await;
     fs::read_to_string(value(conn, "SELECT @@slow_query_log_file").await).expect("a log")
@@ -14,7 +22,7 @@ async fn read_log(conn: &mut Conn) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn entries_have_mysqls_format_and_follow_the_variables() {
-    let server = Server::start().await;
+    let server = logging_server().await;
     let conn = &mut server.connect().await;
     for sql in [
         "SET long_query_time = 3600",
@@ -84,7 +92,7 @@ async fn entries_have_mysqls_format_and_follow_the_variables() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn log_and_digests_hold_no_secrets() {
-    let server = Server::start().await;
+    let server = logging_server().await;
     let conn = &mut server.connect().await;
     let uri = "s3://b/p?endpoint=http://127.0.0.1:1&access-key=a&secret-access-key=hush";
     for sql in [
@@ -124,7 +132,7 @@ async fn log_and_digests_hold_no_secrets() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn log_rotates_and_never_changes_another_file() {
-    let server = Server::start().await;
+    let server = logging_server().await;
     let conn = &mut server.connect().await;
     let path = |name: &str| server.data_dir().join(name);
     for name in ["letter.log", "blocked.log.1"] {
@@ -194,7 +202,7 @@ async fn log_rotates_and_never_changes_another_file() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn entries_keep_comments_and_bytes_but_no_secrets() {
-    let server = Server::start().await;
+    let server = logging_server().await;
     let conn = &mut server.connect().await;
     run(conn, "SET long_query_time = 0").await;
     let sent = b"/* app:a */ SELECT _binary'\xff' /* route:b */";

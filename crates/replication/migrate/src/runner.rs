@@ -87,7 +87,12 @@ async fn drive(run: &Run) -> Result<()> {
         let delay = attempts
             .record_failure()
             .filter(|_| may_pass && failures < MAX_FAILURES);
-        tracing::warn!(migration = job.id, %error, retries = delay.is_some(), "a migration phase failed");
+        tracing::warn!(
+            migration = job.id,
+            error = error.class().loggable(&error),
+            retries = delay.is_some(),
+            "a migration phase failed"
+        );
         match delay {
             Some(delay) => {
                 let activity = format!("retrying after an error: {}", error.message);

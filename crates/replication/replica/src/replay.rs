@@ -436,7 +436,7 @@ impl Pass<'_> {
                     Err(error)
                         if MISFIT_CODES.contains(&error.code) && self.scope(start).is_during_copy(&map) =>
                     {
-                        tracing::warn!(%error, "a followed table will be copied again");
+                        tracing::warn!(code = error.code, "a followed table will be copied again");
                         self.attempts
                             .misfits
                             .push(TableKey::new(&map.database, &map.table));

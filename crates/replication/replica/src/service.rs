@@ -319,7 +319,11 @@ impl Run {
         let work = async move {
             let error = catch_panic(replay.run()).await.and_then(|outcome| outcome).err();
             match &error {
-                Some(error) => tracing::error!(%error, "the replica's applier has stopped"),
+                Some(error) => tracing::error!(
+                    code = error.code,
+                    error = error.class().loggable(error),
+                    "the replica's applier has stopped"
+                ),
                 None => tracing::info!("the replica's applier has reached its UNTIL condition"),
             }
             record_stop(&replay.engine, &replay.term, &|config, progress| {

@@ -31,9 +31,6 @@ pub(crate) const BODY_BYTES_MAX: usize = 1 << 20;
 pub(crate) const CHALLENGE: [(HeaderName, &str); 1] =
     [(WWW_AUTHENTICATE, "Basic realm=\"Ilmenite\", charset=\"UTF-8\"")];
 
-/// The paths that accept the metrics token. They never contain SQL text.
-const SCRAPED: [&str; 2] = ["/metrics", "/status"];
-
 /// Rejects unknown host names, and unencrypted requests from other machines. It applies to every route.
 pub(crate) async fn check_host_and_tls(
     State(host_names): State<Arc<[String]>>,
@@ -84,32 +81,17 @@ fn is_own_name(host: &str, host_names: &[String]) -> bool {
         || host_names.iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
-/// The request extension that marks a request to a monitoring route as made by an account with PROCESS.
-/// Without it, the response must not contain row values.
-#[derive(Debug, Clone, Copy)]
-pub struct ProcessPrivilege;
-
 /// Guards the monitoring routes. Local clients need no account. Remote clients need the PROCESS privilege or
 /// the metrics token.
 pub(crate) async fn require_monitoring_access(
     State(console): State<Arc<Console>>,
     Extension(peer): Extension<Peer>,
-    mut request: Request,
+    request: Request,
     next: Next,
 ) -> Response {
-    let is_local = peer.address.is_loopback();
-    if (is_local && SCRAPED.contains(&request.uri().path()))
-        || is_scraper(console.metrics_token.as_deref(), &request)
-    {
-        return next.run(request).await;
-    }
-    match refusal(&console, peer, request.headers()).await {
-        None => {
-            request.extensions_mut().insert(ProcessPrivilege);
-        }
-        // A local request stays anonymous, because its credentials may be meant for a reverse proxy.
-        Some(_) if is_local => {}
-        Some(refusal) => return refusal,
+    let is_open = peer.address.is_loopback() || is_scraper(console.metrics_token.as_deref(), &request);
+    if !is_open && let Some(refusal) = refusal(&console, peer, request.headers()).await {
+        return refusal;
     }
     next.run(request).await
 }
@@ -150,8 +132,7 @@ async fn refusal(console: &Console, peer: Peer, headers: &HeaderMap) -> Option<R
 
 fn is_scraper(token: Option<&str>, request: &Request) -> bool {
     let both = token.zip(credentials(request.headers(), "bearer"));
-    SCRAPED.contains(&request.uri().path())
-        && both.is_some_and(|(token, sent)| same(sent.as_bytes(), token.as_bytes()))
+    both.is_some_and(|(token, sent)| same(sent.as_bytes(), token.as_bytes()))
 }
 
 /// Authenticates a request by HTTP basic authentication. The error is a message for the client.
@@ -248,16 +229,13 @@ mod tests {
     }
 
     #[test]
-    fn metrics_token_grants_access_to_metrics_and_status_only() {
+    fn only_the_exact_metrics_token_grants_access() {
         let opens = |token: Option<&str>, path: &str, value: &str| {
             let request = axum::http::Request::get(path).header(AUTHORIZATION, value);
             is_scraper(token, &request.body(axum::body::Body::empty()).unwrap())
         };
         assert!(opens(Some("hush"), "/metrics", "Bearer hush"));
         assert!(opens(Some("hush"), "/status?x=1", "bearer hush"));
-        for path in ["/", "/api/ddl/jobs", "/api/v1/jobs", "/status/../api/ddl/jobs"] {
-            assert!(!opens(Some("hush"), path, "Bearer hush"), "{path}");
-        }
         for wrong in [
             "Bearer ",
             "Bearer hus",

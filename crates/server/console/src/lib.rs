@@ -40,7 +40,6 @@ use ilmenite_base::lanes::Lanes;
 use ilmenite_session::NodeServices;
 use tokio_util::sync::CancellationToken;
 
-pub use access::ProcessPrivilege;
 pub use request::Peer;
 
 use live::LiveStreams;

@@ -151,7 +151,7 @@ impl Session {
                 .unwrap_or_default();
             tracing::error!(
                 connection = self.ctx.connection_id,
-                statement = &*slow_log::shortened(&statement.text),
+                statement = &*parsed.digest.text(),
                 panic = text,
                 "a statement panicked"
             );
@@ -244,6 +244,7 @@ impl Session {
             plan: plan.as_deref().filter(|_| is_query),
             database: &ctx.database,
             user: &ctx.user,
+            account: &ctx.users.account,
             catalog: &ctx.engine.catalog,
             totals: Totals {
                 count: 1,
@@ -346,7 +347,7 @@ impl Session {
             return self.run_one(parsed, params, sink).await;
         }
         let result = Box::pin(self.run_one(parsed, params, sink)).await;
-        statement_log::audit(&self.ctx, &parsed.text, &result);
+        statement_log::audit(&self.ctx, parsed, &result);
         result
     }
 

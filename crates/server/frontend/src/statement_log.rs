@@ -3,10 +3,25 @@
 
 use std::borrow::Cow;
 
+use ilmenite_base::redact::redact_uri;
 use ilmenite_error::Result;
-use ilmenite_parser::{Admin, ReplicaStatement, SetItem, SetScope, Statement};
+use ilmenite_parser::{
+    Admin, Ddl, ExportSelection, ImportSource, ParsedStatement, ReplicaStatement, SetItem, SetScope,
+    Statement,
+};
 use ilmenite_session::SessionContext;
-use ilmenite_session::slow_log::shortened;
+
+/// The maximum number of bytes of a statement in the server log. Longer statements are truncated and logged
+/// with their full length.
+const LOGGED_BYTES: usize = 4 << 10;
+
+fn shortened(text: &str) -> Cow<'_, str> {
+    if text.len() <= LOGGED_BYTES {
+        return text.into();
+    }
+    let begin = &text[..text.floor_char_boundary(LOGGED_BYTES)];
+    format!("{begin}… ({} bytes in all)", text.len()).into()
+}
 
 /// Returns whether the statement must be recorded in the audit log.
 pub(crate) fn is_audited(statement: &Statement) -> bool {
@@ -55,11 +70,43 @@ pub(crate) fn is_audited(statement: &Statement) -> bool {
     }
 }
 
+/// Returns whether the statement contains a query or DML, whose literals can be row values or keys.
+fn has_values(statement: &Statement) -> bool {
+    match statement {
+        Statement::Batch(_) | Statement::Explain(_) | Statement::Admin(Admin::File { .. }) => true,
+        Statement::Ddl(ddl) => match &**ddl {
+            Ddl::CreateView(_) => true,
+            Ddl::CreateTable(create) => create.select.is_some(),
+            _ => false,
+        },
+        Statement::ImportInto(import) => {
+            matches!(import.source, ImportSource::Query(_)) || !import.load.assignments.is_empty()
+        }
+        Statement::Export(export) => matches!(export.of, ExportSelection::Query(_)),
+        Statement::Set(items) => items
+            .iter()
+            .any(|item| matches!(item, SetItem::UserVariable { .. })),
+        _ => false,
+    }
+}
+
 /// Writes one audit log line, with the tracing target `audit` so that it can be filtered.
-pub(crate) fn audit<T>(ctx: &SessionContext, text: &str, result: &Result<T>) {
+pub(crate) fn audit<T>(ctx: &SessionContext, parsed: &ParsedStatement, result: &Result<T>) {
+    // An error's message is omitted, because it can quote a row.
     let outcome = match result {
         Ok(_) => Cow::from("done"),
-        Err(e) => format!("error {}: {}", e.code, e.message).into(),
+        Err(e) => format!("error {}", e.code).into(),
+    };
+    let text = match has_values(&parsed.statement) {
+        true => parsed.digest.text(),
+        false => shortened(&parsed.text),
+    };
+    // The normalized text lacks the name that identifies the file or the destination.
+    let location = match &parsed.statement {
+        Statement::Export(export) => Some(redact_uri(&export.uri)),
+        Statement::ImportInto(import) => Some(redact_uri(&import.load.file)),
+        Statement::Admin(Admin::File { name, .. }) => Some(name.to_string()),
+        _ => None,
     };
     tracing::info!(
         target: "audit",
@@ -68,8 +115,22 @@ pub(crate) fn audit<T>(ctx: &SessionContext, text: &str, result: &Result<T>) {
         host = ctx.host,
         account = format!("{}@{}", ctx.privileges.user, ctx.privileges.account_host),
         database = ctx.database.as_deref().unwrap_or_default(),
-        statement = &*shortened(text),
+        statement = &*text,
+        location,
         outcome = &*outcome,
         "audit"
     );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_statements_are_truncated_at_a_character_boundary() {
+        assert_eq!(shortened("SELECT 1"), "SELECT 1");
+        let long = "ü".repeat(LOGGED_BYTES);
+        let cut = shortened(&long);
+        assert!(cut.len() < LOGGED_BYTES + 40 && cut.ends_with(&format!("… ({} bytes in all)", long.len())));
+    }
 }

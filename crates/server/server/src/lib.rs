@@ -9,7 +9,7 @@
 //! - `connection` runs the command loop, for the codes in `command`. `reply`, `sink`, `values` and `cursor`
 //!   encode the responses, and `idle_timer` enforces `wait_timeout`. `dump` sends the binary log.
 //!   `prepared_state` holds parameters and cursors between commands.
-//! - `status_listener`, `status`, `health`, `metrics` and `job_routes` serve the status port. `peers` and
+//! - `status_listener`, `status`, `health` and `metrics` serve the status port. `peers` and
 //!   `shuffle` carry requests between nodes. `worker_server` opens the status port of a worker, and
 //!   `store_status` that of a standby or a store.
 //! - `webhook` sends schema change events to an external URL.
@@ -30,7 +30,7 @@ mod dump;
 mod handshake;
 mod health;
 mod idle_timer;
-mod job_routes;
+mod job_json;
 mod listeners;
 mod metrics;
 mod packet;

@@ -1,5 +1,5 @@
 //! The HTTP routes of the status port: the web console, `/status` (JSON), `/metrics` (Prometheus text
-//! format), `/api/ddl/jobs[/ID]` (JSON), the health checks, and the internal endpoints `/wake`, `/shuffle` and
+//! format), the health checks, and the internal endpoints `/wake`, `/shuffle` and
 //! `/auto-increment` for other nodes.
 
 use std::sync::Arc;
@@ -17,13 +17,12 @@ use tokio_util::sync::CancellationToken;
 
 use crate::peers::{IDS_PATH, is_of_a_node};
 use crate::status_listener::{RequestPeer, StatusListener, with_peer};
-use crate::{health, job_routes, shuffle};
+use crate::{health, shuffle};
 
 /// Serves the status port of a SQL node, which is not ready from `draining` on.
 pub(crate) async fn serve(door: StatusListener, config: ConsoleConfig, draining: CancellationToken) {
     let (engine, stop) = (config.engine.clone(), config.stop.clone());
-    let monitoring = monitoring_routes().merge(job_routes::routes());
-    let console = ilmenite_console::router(config, monitoring.with_state(engine.clone()));
+    let console = ilmenite_console::router(config, monitoring_routes().with_state(engine.clone()));
     let shuffle = Router::new()
         .route(shuffle::PATH, post(shuffle::receive))
         .with_state(shuffle::ShuffleEndpoint::new(engine.clone()));
@@ -112,7 +111,7 @@ async fn serve_ids(State(engine): State<Arc<NodeServices>>, headers: HeaderMap, 
     }
     match serde_json::from_slice(&body) {
         Ok(request) => Json(engine.catalog.serve_ids(request).await).into_response(),
-        Err(error) => job_routes::failure(StatusCode::BAD_REQUEST, error),
+        Err(error) => failure(StatusCode::BAD_REQUEST, error),
     }
 }
 
@@ -123,6 +122,10 @@ async fn metrics(State(engine): State<Arc<NodeServices>>) -> Response {
 pub(crate) fn metrics_response(text: prometheus::Result<String>) -> Response {
     match text {
         Ok(text) => ([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], text).into_response(),
-        Err(e) => job_routes::failure(StatusCode::INTERNAL_SERVER_ERROR, e),
+        Err(e) => failure(StatusCode::INTERNAL_SERVER_ERROR, e),
     }
+}
+
+fn failure(status: StatusCode, error: impl std::fmt::Display) -> Response {
+    (status, Json(serde_json::json!({ "error": error.to_string() }))).into_response()
 }

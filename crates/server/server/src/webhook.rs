@@ -21,7 +21,7 @@ use ring::hmac;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
-use crate::job_routes::job_json;
+use crate::job_json::job_json;
 
 const POLL: Duration = Duration::from_secs(1);
 /// The time limit for one attempt, from the DNS lookup to the response headers.

@@ -18,7 +18,7 @@ use ilmenite_types::{Datum, Time, TimeKind};
 use crate::define::{VirtualRowSource, VirtualTableDefinition, maybe_text};
 use crate::job_privileges::{controlled_job, has_super};
 use crate::job_visibility::{
-    HIDDEN_ERROR, HISTORY_JOBS, redact, sees_blocker, sees_job, sees_object, sees_values,
+    HIDDEN_ERROR, HISTORY_JOBS, redact, sees_blocker, sees_job, sees_object, sees_submitter, sees_values,
 };
 
 pub(crate) const TABLES: &[VirtualTableDefinition] = &[
@@ -169,6 +169,7 @@ fn maybe_datetime(ctx: &SessionContext, millis: Option<u64>) -> Datum {
 }
 
 fn job_row(ctx: &SessionContext, job: JobRow, blocked_by: Option<String>) -> Row {
+    let shows_submitter = job.submitted_by.contains('@') && sees_submitter(ctx, &job);
     let progress = job.progress.as_ref();
     let retry = job.retry.as_ref();
     let error = job.error.or_else(|| retry.map(|r| r.error.message.clone()));
@@ -215,14 +216,11 @@ fn job_row(ctx: &SessionContext, job: JobRow, blocked_by: Option<String>) -> Row
         job.undone_by.map_or(Datum::Null, Datum::Int),
         maybe_text(job.available_action),
     ]);
-    // Showing the name of another user who submitted the job, or the latency of other users' statements,
-    // requires PROCESS, as in the process list.
-    let submitter = job.submitted_by.rsplit_once('@').map(|(user, _)| user);
-    let sees_submitter = submitter.is_some_and(|user| ctx.only_of().is_none_or(|own| own == user));
+    // The latency of other users' statements requires PROCESS, as in the process list.
     let baseline = job.baseline_p99_micros.filter(|_| ctx.only_of().is_none());
     let blocking_jobs = job.blocked_by_jobs.iter().map(ToString::to_string);
     row.extend([
-        maybe_text(sees_submitter.then_some(job.submitted_by)),
+        maybe_text(shows_submitter.then_some(job.submitted_by)),
         maybe_text(blocking_jobs.reduce(|all, one| all + "," + &one)),
         baseline.map_or(Datum::Null, |micros| Datum::Double(micros as f64 / 1e6)),
         maybe_text(pauses_json(&job.pauses)),

@@ -46,12 +46,20 @@ pub(crate) fn sees_blocker(ctx: &SessionContext, row: &BlockerRow) -> bool {
     ctx.only_of().is_none_or(|user| user == row.blocker.user)
 }
 
-/// Returns whether the user may see the job's SQL text, which reveals as much as SHOW CREATE.
+/// Returns whether the user submitted the job, or may see the statements of all users.
+pub(crate) fn sees_submitter(ctx: &SessionContext, job: &JobRow) -> bool {
+    let submitter = job.submitted_by.rsplit_once('@').map(|(user, _)| user);
+    ctx.only_of().is_none_or(|own| Some(own) == submitter)
+}
+
+/// Returns whether the user may see the job's SQL text. That of a definition reveals as much as SHOW CREATE. That of a
+/// change to data can contain values that no table shows, such as encryption keys.
 fn sees_definition(ctx: &SessionContext, job: &JobRow) -> bool {
     let (grants, database, table) = (&ctx.privileges.grants, &job.db_name, &job.table_name);
     match &job.job_type {
         kind if kind.contains("view") => grants.has(Privilege::ShowView, database, table),
-        kind if kind.contains("batch") => sees_values(ctx, database, table),
+        kind if kind.contains("batch") => sees_values(ctx, database, table) && sees_submitter(ctx, job),
+        _ if job.imports && !sees_submitter(ctx, job) => false,
         kind if kind.contains("routine") => ctx.privileges.sees_all_routine_bodies(),
         kind if kind.contains("trigger") => grants.has(Privilege::Trigger, database, table),
         kind if kind.contains("event") => grants.has(Privilege::Event, database, ""),

@@ -102,18 +102,18 @@ pub(crate) const INDEX_USAGE: &[VirtualTableDefinition] = of_node_and_cluster!(
 );
 
 fn statements(ctx: &SessionContext) -> (Report<SummaryRow>, NodeRequest) {
-    let user = ctx.only_of();
+    let account = ctx.only_account();
     (
-        ctx.engine.summary.statements(user),
-        NodeRequest::Statements(user.map(str::to_owned)),
+        ctx.engine.summary.statements(account),
+        NodeRequest::Statements(account.map(str::to_owned)),
     )
 }
 
 fn slow_statements(ctx: &SessionContext) -> (Report<SummaryRow>, NodeRequest) {
-    let user = ctx.only_of();
+    let account = ctx.only_account();
     (
-        ctx.engine.summary.slow_statements(user),
-        NodeRequest::SlowStatements(user.map(str::to_owned)),
+        ctx.engine.summary.slow_statements(account),
+        NodeRequest::SlowStatements(account.map(str::to_owned)),
     )
 }
 

@@ -101,11 +101,14 @@ impl NodeServices {
         match question {
             NodeRequest::Kill(kill) => serde_json::to_string(&self.kill(&kill)),
             NodeRequest::Processes(user) => serde_json::to_string(&self.processes(user.as_deref())),
-            NodeRequest::Statements(user) => {
-                serde_json::to_string(&self.summary.statements(user.as_deref()).within(STATEMENTS_BYTES))
-            }
-            NodeRequest::SlowStatements(user) => {
-                serde_json::to_string(&self.summary.slow_statements(user.as_deref()))
+            NodeRequest::Statements(account) => serde_json::to_string(
+                &self
+                    .summary
+                    .statements(account.as_deref())
+                    .within(STATEMENTS_BYTES),
+            ),
+            NodeRequest::SlowStatements(account) => {
+                serde_json::to_string(&self.summary.slow_statements(account.as_deref()))
             }
             NodeRequest::IndexUses => serde_json::to_string(&self.summary.index_uses()),
             NodeRequest::UsersOf(tables) => serde_json::to_string(&self.users_of(&tables)),
@@ -231,11 +234,15 @@ impl NodeServices {
 }
 
 impl SessionContext {
-    /// Returns the user whose connections and statements this session may see, or `None` if it may see those
-    /// of all users.
+    /// Returns the user whose connections this session may see, as in MySQL, or `None` if it may see all.
     pub fn only_of(&self) -> Option<&str> {
         let sees_all = self.privileges.grants.has(Privilege::Process, "", "");
         (!sees_all).then_some(&self.user)
+    }
+
+    /// Returns the account whose finished statements this session may see, or `None` if it may see all.
+    pub fn only_account(&self) -> Option<&str> {
+        self.only_of().map(|_| &*self.users.account)
     }
 
     /// Returns the user whose connections this session may kill, or `None` if it may kill those of all users.

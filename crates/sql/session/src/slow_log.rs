@@ -1,14 +1,13 @@
-//! Decides which statements are slow, and logs them while `slow_query_log` is on.
+//! Decides which statements are slow, and logs them.
 //!
 //! [`observe`] sees every finished statement, and has two destinations with a threshold each:
 //!
-//! - `ilmenite_slow_statement_ms` selects statements for the server log and the SLOW_QUERY table.
-//! - `long_query_time` selects statements for `slow_query_log_file`. `entry` formats them as MySQL does,
-//!   and `slow_log_writer` writes them.
+//! - `ilmenite_slow_statement_ms` selects statements for the SLOW_QUERY table and the server log. The log gets only
+//!   the normalized text, because literals can be row values or keys.
+//! - `long_query_time` selects statements for `slow_query_log_file`, while `slow_query_log` is on. `entry` formats
+//!   them as MySQL does, and `slow_log_writer` writes them.
 
 mod entry;
-
-use std::borrow::Cow;
 
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::Statement;
@@ -19,18 +18,6 @@ use crate::context::SessionContext;
 pub use crate::slow_log_writer::FILE_VARIABLE;
 use crate::slow_log_writer::file::LogPath;
 use crate::summary::{Execution, digest_hex};
-
-/// The maximum number of bytes of a statement in the server log. Longer statements are truncated and logged
-/// with their full length.
-const LOGGED_BYTES: usize = 4 << 10;
-
-pub fn shortened(text: &str) -> Cow<'_, str> {
-    if text.len() <= LOGGED_BYTES {
-        return text.into();
-    }
-    let begin = &text[..text.floor_char_boundary(LOGGED_BYTES)];
-    format!("{begin}… ({} bytes in all)", text.len()).into()
-}
 
 /// Logs a statement if it is slow, and returns whether it exceeded a threshold. `params` returns the values
 /// of its placeholders.
@@ -45,21 +32,21 @@ pub fn observe(ctx: &SessionContext, execution: &Execution<'_>, params: &dyn Fn(
 
 fn log(ctx: &SessionContext, execution: &Execution<'_>, params: &dyn Fn() -> Vec<Datum>) {
     let (engine, totals) = (&ctx.engine, &execution.totals);
-    if !engine.globals.flag("slow_query_log") {
-        return;
-    }
     if totals.nanos >= ctx.vars.slow_statement_nanos {
         let previous_plan = engine.summary.note_slow(execution);
         tracing::warn!(
             connection = ctx.connection_id,
             user = ctx.user,
             took_ms = totals.nanos / 1_000_000,
-            statement = &*shortened(&execution.parsed.text),
+            statement = &*execution.parsed.digest.text(),
             digest = digest_hex(execution.parsed.digest.hash),
             plan_digest = execution.plan.map(|plan| digest_hex(plan.digest)),
             prev_plan_digest = previous_plan.map(digest_hex),
             "slow statement"
         );
+    }
+    if !engine.globals.flag("slow_query_log") {
+        return;
     }
     let is_selected = totals.nanos >= ctx.vars.long_query_nanos
         || (engine.slow_log.includes_full_scans() && execution.operators().without_index > 0);
@@ -91,17 +78,4 @@ pub async fn check_file(ctx: &SessionContext, value: &str) -> Result<()> {
             .map_err(refused)
     });
     ctx.statement.until_stopped(checking).await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn long_statements_are_truncated_at_a_character_boundary() {
-        assert_eq!(shortened("SELECT 1"), "SELECT 1");
-        let long = "ü".repeat(LOGGED_BYTES);
-        let cut = shortened(&long);
-        assert!(cut.len() < LOGGED_BYTES + 40 && cut.ends_with(&format!("… ({} bytes in all)", long.len())));
-    }
 }

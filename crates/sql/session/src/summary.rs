@@ -174,20 +174,20 @@ impl Summary {
         previous
     }
 
-    /// Returns the summary rows of one user, or of all users if `None`.
-    pub fn statements(&self, user: Option<&str>) -> Report<SummaryRow> {
+    /// Returns the summary rows of one account, or of all accounts if `None`.
+    pub fn statements(&self, account: Option<&str>) -> Report<SummaryRow> {
         let state = self.state.lock();
         let entries = state
             .entries
             .iter()
-            .filter(|(key, _)| user.is_none_or(|user| key.user == user));
+            .filter(|(key, _)| account.is_none_or(|account| key.account == account));
         let rows = entries.map(|(key, entry)| SummaryRow {
             key: Some(key.clone()),
             sample: entry.sample.clone(),
             totals: entry.counters.read(),
         });
         let totals = state.evicted.read();
-        let others = (user.is_none() && totals.count > 0).then(|| SummaryRow {
+        let others = (account.is_none() && totals.count > 0).then(|| SummaryRow {
             key: None,
             sample: Sample::default(),
             totals,
@@ -198,9 +198,10 @@ impl Summary {
         }
     }
 
-    /// Returns the slow statements of one user, or of all users if `None`, newest first.
-    pub fn slow_statements(&self, user: Option<&str>) -> Report<SummaryRow> {
-        let is_shown = |row: &&SummaryRow| user.is_none() || user == row.key.as_ref().map(|key| &*key.user);
+    /// Returns the slow statements of one account, or of all accounts if `None`, newest first.
+    pub fn slow_statements(&self, account: Option<&str>) -> Report<SummaryRow> {
+        let is_shown =
+            |row: &&SummaryRow| account.is_none() || account == row.key.as_ref().map(|key| &*key.account);
         Report {
             since_ms: None,
             rows: self.slow.lock().iter().filter(is_shown).cloned().collect(),

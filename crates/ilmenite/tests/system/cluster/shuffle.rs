@@ -27,15 +27,10 @@ async fn small_builds_shuffle_in_memory_and_redo_the_ranges_of_a_killed_node() {
             assert!(Instant::now() < deadline, "{told}");
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
-        let taken = async |node: &Server, conn: &mut Conn| {
-            let job = node
-                .get(&format!("/api/ddl/jobs/{}", job::newest(conn).await.id))
-                .await;
-            let job: serde_json::Value = serde_json::from_str(&job).expect("JSON");
-            job["taken"]["objects"].as_u64()
-        };
         run(&mut conn, unique).await;
-        assert_eq!(taken(&cluster.nodes[0], &mut conn).await, Some(0));
+        let id = job::newest(&mut conn).await.id;
+        let objects = format!("SELECT OBJECTS FROM information_schema.ddl_jobs WHERE JOB_ID = {id}");
+        assert_eq!(crate::support::number(&mut conn, &objects).await, 0);
         let refused = crate::support::error(&mut conn, "ALTER TABLE t ADD UNIQUE INDEX same (c(9))").await;
         assert_eq!(refused.code, 1062, "{refused}");
 

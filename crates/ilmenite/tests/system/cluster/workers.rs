@@ -222,7 +222,7 @@ async fn a_worker_serves_only_monitoring_routes_and_leaves_when_idle() {
         })
         .await;
         assert_eq!(resident.get("/healthz").await, "ok\n");
-        for path in ["/", "/api/v1/jobs", "/api/ddl/jobs"] {
+        for path in ["/", "/api/v1/jobs"] {
             let answer = http::request(resident.status_address(), &format!("GET {path}"), &[], "").await;
             assert_eq!(answer.status, 404, "{path}");
         }

@@ -212,7 +212,7 @@ impl Follower<'_> {
             if let Some(violated) = suspects.iter().find(is_named) {
                 dropped.push(violated.clone());
             } else if !copies && changes_rows(actions) {
-                tracing::info!(table = %name, %error, "copying a table to follow the source's ALTER TABLE");
+                tracing::info!(table = %name, code = error.code, "copying a table to follow the source's ALTER TABLE");
                 copies = true;
             } else if !suspects.is_empty() {
                 dropped.append(&mut suspects);

@@ -306,7 +306,7 @@ impl Worker {
             job = job.id,
             kind = job.kind.as_str(),
             state = job.state.as_str(),
-            error = job.error.as_ref().map(tracing::field::display),
+            error = job.error.as_ref().map(|error| error.class().loggable(error)),
             "DDL job finished"
         );
         Ok(())

@@ -36,7 +36,14 @@ impl Worker {
         if self.stop.is_cancelled() {
             return false;
         }
-        tracing::warn!(job = job.id, stage = ?job.stage, class = error.class().as_str(), %error, "a step of a DDL job failed");
+        let class = error.class();
+        tracing::warn!(
+            job = job.id,
+            stage = ?job.stage,
+            class = class.as_str(),
+            error = class.loggable(&error),
+            "a step of a DDL job failed"
+        );
         let status = self
             .retry_status(&error, failures, job.rollback() == Rollback::Impossible)
             .await;

@@ -120,7 +120,12 @@ impl Attempt {
         metrics::SUBTASK_SECONDS.observe(running.started.elapsed().as_secs_f64());
         let stop = running.stopped().map(|(reason, _)| reason);
         if let Err(error) = &result {
-            tracing::warn!(subtask = name, %error, ?stop, "subtask did not succeed");
+            tracing::warn!(
+                subtask = name,
+                error = error.class.loggable(error),
+                ?stop,
+                "subtask did not succeed"
+            );
         }
         // If the ledger still lists a lost attempt, the executor's next round removes it as an orphan.
         if stop <= Some(StopReason::HandBack) {

@@ -172,7 +172,12 @@ async fn store_page(review: &mut Review<'_>, kind: &dyn TaskKind, step: usize, p
 pub(super) async fn fail(review: &mut Review<'_>, error: TaskError) -> Result<Verdict> {
     let (context, mut next) = (review.context, review.task.value.clone());
     let now_ms = context.rows.now_ms().await?;
-    tracing::warn!(task = next.id, key = next.key, %error, "planning failed");
+    tracing::warn!(
+        task = next.id,
+        key = next.key,
+        error = error.class.loggable(&error),
+        "planning failed"
+    );
     metrics::PLAN_FAILURES
         .with_label_values(&[error.class.as_str()])
         .inc();

@@ -61,11 +61,12 @@ impl ScheduledEvent {
         let outcome = if result.is_ok() { "succeeded" } else { "failed" };
         EXECUTIONS.with_label_values(&[outcome]).inc();
         if let Err(error) = result {
-            tracing::warn!(
+            tracing::warn!(event = self.name(), code = error.code, "an event failed");
+            // The message can contain row values.
+            tracing::debug!(
                 event = self.name(),
-                code = error.code,
                 error = error.message,
-                "an event failed"
+                "the error of an event"
             );
         }
     }

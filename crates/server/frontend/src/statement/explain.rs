@@ -229,8 +229,13 @@ fn of_connection(ctx: &SessionContext, explain: &Explain, id: u64) -> Result<Exp
     shown(rows, None, format)
 }
 
-/// Checks that the user has access to the tables of a running plan, which may come from a definer's view or program.
+/// Checks that the user has access to the views and tables of a running plan, which may come from a definer's view or
+/// program.
 fn check_tables_readable(ctx: &SessionContext, planned: &PlannedStatement) -> Result<()> {
+    for (database, view) in &planned.variables.views {
+        ctx.check(Privilege::ShowView, database, view)
+            .map_err(|_| Error::view_no_explain())?;
+    }
     let view = ctx.schema();
     for scan in ilmenite_executor::scans_of(planned) {
         // A temporary table is in no database.

@@ -9,13 +9,16 @@ use serde::{Deserialize, Serialize};
 
 use super::latency_histogram::LatencyHistogram;
 
-/// The key of a statement summary entry. It includes the user, so that one user is never shown sample SQL
-/// text that contains another user's values.
+/// The key of a statement summary entry. It includes the account, so that one account is never shown sample SQL
+/// text that contains another account's values.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SummaryKey {
     pub digest: u64,
     pub database: Option<String>,
     pub user: String,
+    /// The account as `user@host`.
+    #[serde(default)]
+    pub account: String,
     /// The plan digest. `None` if the statement is not a query or DML, or if it failed before it had a plan.
     pub plan: Option<u64>,
 }

@@ -41,6 +41,7 @@ pub struct Execution<'a> {
     pub plan: Option<&'a DigestedPlan>,
     pub database: &'a Option<String>,
     pub user: &'a str,
+    pub account: &'a str,
     pub catalog: &'a Catalog,
     pub totals: Totals,
     /// The rows that full scans have read from each table.
@@ -59,6 +60,7 @@ impl Execution<'_> {
             digest: self.parsed.digest.hash,
             database: self.database.clone(),
             user: self.user.to_owned(),
+            account: self.account.to_owned(),
             plan: self.plan.map(|plan| plan.digest),
         }
     }
