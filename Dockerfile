@@ -15,10 +15,10 @@ RUN apt-get update \
     && install -d -o ilmenite -g ilmenite -m 0750 /var/lib/ilmenite
 COPY --from=build /src/target/dist/ilmenite /usr/bin/ilmenite
 
+# Set ILMENITE_ROOT_PASSWORD, because root cannot log in from outside the container without a password.
 ENV ILMENITE_HOST=0.0.0.0 \
     ILMENITE_STORE=/var/lib/ilmenite/data \
-    ILMENITE_SECURE_FILE_PRIV=/var/lib/ilmenite/files \
-    ILMENITE_DEFAULT_COLLATION=utf8mb4_0900_ai_ci
+    ILMENITE_SECURE_FILE_PRIV=/var/lib/ilmenite/files
 USER 10001:10001
 WORKDIR /var/lib/ilmenite
 VOLUME /var/lib/ilmenite

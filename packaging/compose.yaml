@@ -1,5 +1,5 @@
 # A trial cluster on one machine: three Ilmenite nodes, PD, three TiKV stores, and MinIO for sort files.
-# The account root has no password, so the ports are published on 127.0.0.1 only. See docs/install.md.
+# ROOT_PASSWORD must be set. The ports are published on 127.0.0.1 only. See docs/install.md.
 name: ilmenite
 
 x-node: &node
@@ -12,6 +12,7 @@ x-node: &node
     ILMENITE_STORE: tikv://pd:2379
     ILMENITE_TEMP_DIR: /var/lib/ilmenite/tmp
     ILMENITE_MEMORY_LIMIT: 1GiB
+    ILMENITE_ROOT_PASSWORD: ${ROOT_PASSWORD:?choose a password for root}
     AWS_ACCESS_KEY_ID: ilmenite
     AWS_SECRET_ACCESS_KEY: ${MINIO_PASSWORD:-ilmenite-trial}
   depends_on:

@@ -63,7 +63,7 @@ class Server:
             if self.name == "mysql":
                 process = launcher.mysql(self.program, home, port, initialize, *MYSQL_OPTIONS)
             else:
-                options = [f"--store={home}/data", "--status-port=0", "--mysql-defaults", initialize]
+                options = [f"--store={home}/data", "--status-port=0", initialize]
                 process = launcher.server([str(self.program), "server", *options], port, home / "server.log")
             with process:
                 yield port

@@ -18,9 +18,9 @@ use ilmenite_server::{ListenConfig, StatusPortConfig};
 use ilmenite_session::NodeSetting;
 use ilmenite_tls::PemFiles;
 
-use crate::default_collation::DefaultCollation;
 use crate::logging::LogFormat;
 use crate::shipping::LogShippingArgs;
+use crate::store_defaults::DefaultCollation;
 use crate::units::ByteSize;
 pub(crate) use sources::merge;
 pub(crate) use worker::{WorkerArgs, WorkerSettings};
@@ -83,14 +83,14 @@ pub(crate) struct ServerArgs {
     #[arg(long, env = "ILMENITE_STORE", value_name = "URL", help_heading = "Storage")]
     pub store: Option<String>,
 
-    /// Default collation of a new store, such as MySQL's utf8mb4_0900_ai_ci. An existing store keeps its
-    /// default [default: utf8mb4_bin]
+    /// Default collation of a new store. An existing store keeps its default [default: utf8mb4_0900_ai_ci, or
+    /// utf8mb4_bin with --mysql-defaults=false]
     #[arg(long, env = "ILMENITE_DEFAULT_COLLATION", value_name = "NAME")]
     #[arg(help_heading = "Storage")]
     pub default_collation: Option<DefaultCollation>,
 
-    /// Give a new store MySQL's EXPLAIN output and, unless --default-collation is set, MySQL's case-insensitive
-    /// collation. An existing store keeps its defaults [default: off]
+    /// Give a new store MySQL's case-insensitive collation and its EXPLAIN output. With `false`, it gets TiDB's.
+    /// An existing store keeps its defaults [default: true]
     #[arg(long, env = "ILMENITE_MYSQL_DEFAULTS", num_args = 0..=1, default_missing_value = "true")]
     #[arg(help_heading = "Storage")]
     pub mysql_defaults: Option<bool>,
@@ -110,9 +110,9 @@ pub(crate) struct ServerArgs {
     )]
     pub tmp_storage_quota: Option<ByteSize>,
 
-    /// Restrict file:// URIs, such as `tidb_cloud_storage_uri`, to this directory and its subdirectories. The
-    /// directory is created if missing [default: users with the FILE privilege may use any directory except
-    /// the server's own]
+    /// Restrict file:// URIs, such as `tidb_cloud_storage_uri`, to this directory and its subdirectories. With /,
+    /// users with the FILE privilege may use any directory except the server's own [default: ilmenite-files
+    /// beside the data directory, or in the working directory with a tikv:// store]
     #[arg(
         long,
         env = "ILMENITE_SECURE_FILE_PRIV",
@@ -236,6 +236,17 @@ pub(crate) struct ServerArgs {
     #[arg(value_parser = clap::value_parser!(u32).range(1..), help_heading = "Replication")]
     pub server_id: Option<u32>,
 
+    /// Password to give root at startup if the account has none. Prefer the environment variable, because other
+    /// users of the machine can see flags [default: none]
+    #[arg(
+        long,
+        env = "ILMENITE_ROOT_PASSWORD",
+        hide_env_values = true,
+        value_name = "PASSWORD"
+    )]
+    #[arg(help_heading = "Security")]
+    pub root_password: Option<String>,
+
     /// File of SQL statements to run with all privileges at startup, before clients can connect. Use it to
     /// regain access when no administrator can log in
     #[arg(
@@ -303,6 +314,12 @@ pub(crate) struct StoreArgs {
         help_heading = "Network"
     )]
     pub advertise: Option<String>,
+
+    /// Listen on a network address without cluster TLS. Anyone who can reach the address can then read and
+    /// change all data [default: false]
+    #[arg(long, env = "ILMENITE_ALLOW_INSECURE", num_args = 0..=1, default_missing_value = "true")]
+    #[arg(help_heading = "Security")]
+    pub allow_insecure: Option<bool>,
 
     /// HTTP port for /status, /readyz and /metrics, on the host of --listen [default: none]
     #[arg(

@@ -1,9 +1,24 @@
-//! Warns at startup when other machines can reach the data without authentication.
+//! Keeps other machines from reaching the data without authentication.
 
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
-use ilmenite_auth::{Account, Requirement};
+use ilmenite_auth::quote::quoted;
+use ilmenite_auth::{Account, is_local_host};
+use ilmenite_frontend::Session;
+use ilmenite_session::NodeServices;
 use ilmenite_tls::PemFiles;
+
+/// Gives the initial account a password, unless it needs credentials already.
+pub(crate) async fn secure_root(engine: &Arc<NodeServices>, password: &str) -> Result<(), String> {
+    if !engine.accounts().iter().any(Account::is_unsecured_root) {
+        return Ok(());
+    }
+    let password = quoted(password);
+    let script = format!("SET sql_mode = ''; ALTER USER 'root'@'%' IDENTIFIED BY {password}");
+    let ran = Session::run_unchecked(engine, script.as_bytes()).await;
+    ran.map_err(|e| format!("--root-password: {e}"))
+}
 
 /// Logs a warning if a node that listens on `address` has accounts that need no credentials.
 pub(crate) fn warn_about_open_accounts(address: SocketAddr, accounts: &[Account]) {
@@ -18,86 +33,77 @@ pub(crate) fn warn_about_open_accounts(address: SocketAddr, accounts: &[Account]
     }
 }
 
-/// Logs a warning if a store that listens on `address` does not require client certificates.
-pub(crate) fn warn_about_open_store(address: SocketAddr, tls: Option<&PemFiles>) {
-    if is_open_store(address.ip(), tls) {
-        tracing::warn!(
-            %address,
-            "SECURITY: the store listens on a network address without requiring client certificates, so \
-             anyone who can reach it can read and change all data; set --cluster-ssl-ca, --cluster-ssl-cert \
-             and --cluster-ssl-key"
-        );
+/// Fails if other machines could use a store that listens on `address`. Only a CA makes the store verify its clients.
+pub(crate) fn check_store(address: &str, tls: Option<&PemFiles>) -> Result<(), String> {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    if is_local_host(host.trim_matches(['[', ']'])) || tls.is_some_and(|files| files.ca.is_some()) {
+        return Ok(());
     }
-}
-
-fn is_loopback(address: IpAddr) -> bool {
-    address.to_canonical().is_loopback()
+    Err(format!(
+        "--listen {address}: anyone who can reach this address could read and change all data; set --cluster-ssl-ca, \
+         --cluster-ssl-cert and --cluster-ssl-key, or --allow-insecure if only the cluster's machines can reach it"
+    ))
 }
 
 /// Returns the accounts to which another machine can log in with neither a password nor a certificate.
 fn open_accounts(listen: IpAddr, accounts: &[Account]) -> Vec<String> {
-    if is_loopback(listen) {
+    if listen.to_canonical().is_loopback() {
         return Vec::new();
     }
-    let is_local = |host: &str| host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(is_loopback);
-    let needs_certificate = |required: &Requirement| match required {
-        Requirement::None | Requirement::Ssl => false,
-        Requirement::X509 => true,
-        Requirement::Specified { subject, issuer, .. } => subject.is_some() || issuer.is_some(),
-    };
     accounts
         .iter()
-        .filter(|account| account.credential.is_passwordless() && !account.locked)
-        .filter(|account| !is_local(&account.host) && !needs_certificate(&account.required))
+        .filter(|account| account.needs_no_credentials() && !account.locked)
+        .filter(|account| !is_local_host(&account.host) && !account.is_unsecured_root())
         .map(|account| format!("'{}'@'{}'", account.user, account.host))
         .collect()
 }
 
-/// Returns whether another machine can use the store. Only a CA makes the store verify its clients.
-fn is_open_store(listen: IpAddr, tls: Option<&PemFiles>) -> bool {
-    !is_loopback(listen) && tls.is_none_or(|files| files.ca.is_none())
-}
-
 #[cfg(test)]
 mod tests {
-    use ilmenite_auth::{Credential, NATIVE};
+    use ilmenite_auth::{Credential, NATIVE, Requirement};
 
     use super::*;
 
     const LOOPBACK: [&str; 4] = ["127.0.0.1", "127.0.0.2", "::1", "::ffff:127.0.0.1"];
     const NETWORK: [&str; 3] = ["0.0.0.0", "::", "192.0.2.1"];
 
+    fn passwordless() -> Account {
+        let mut account = Account::root();
+        account.user = "app".into();
+        account
+    }
+
     #[test]
-    fn passwordless_root_is_reported_only_on_a_network_address() {
-        let open = |listen: &str| open_accounts(listen.parse().unwrap(), &[Account::root()]);
+    fn passwordless_account_is_reported_only_on_a_network_address() {
+        let open = |listen: &str| open_accounts(listen.parse().unwrap(), &[Account::root(), passwordless()]);
         for listen in LOOPBACK {
             assert!(open(listen).is_empty(), "{listen}");
         }
         for listen in NETWORK {
-            assert_eq!(open(listen), ["'root'@'%'"], "{listen}");
+            assert_eq!(open(listen), ["'app'@'%'"], "{listen}");
         }
     }
 
     #[test]
     fn account_that_other_machines_cannot_use_freely_is_not_reported() {
         let is_reported = |change: fn(&mut Account)| {
-            let mut root = Account::root();
-            change(&mut root);
-            !open_accounts([0, 0, 0, 0].into(), &[root]).is_empty()
+            let mut account = passwordless();
+            change(&mut account);
+            !open_accounts([0, 0, 0, 0].into(), &[account]).is_empty()
         };
         assert!(!is_reported(
-            |root| root.credential = Credential::new(NATIVE, "secret").unwrap()
+            |account| account.credential = Credential::new(NATIVE, "secret").unwrap()
         ));
-        assert!(!is_reported(|root| root.locked = true));
-        assert!(!is_reported(|root| root.host = "localhost".into()));
-        assert!(!is_reported(|root| root.host = "127.0.0.1".into()));
-        assert!(!is_reported(|root| root.required = Requirement::X509));
-        assert!(is_reported(|root| root.required = Requirement::Ssl));
-        assert!(is_reported(|root| root.host = "10.%".into()));
+        assert!(!is_reported(|account| account.locked = true));
+        assert!(!is_reported(|account| account.host = "localhost".into()));
+        assert!(!is_reported(|account| account.host = "127.0.0.1".into()));
+        assert!(!is_reported(|account| account.required = Requirement::X509));
+        assert!(is_reported(|account| account.required = Requirement::Ssl));
+        assert!(is_reported(|account| account.host = "10.%".into()));
     }
 
     #[test]
-    fn store_on_a_network_address_is_open_unless_it_verifies_clients() {
+    fn store_on_a_network_address_is_refused_unless_it_verifies_clients() {
         let encrypted = PemFiles {
             certificate: Some(("store.pem".into(), "store.key".into())),
             ca: None,
@@ -107,10 +113,10 @@ mod tests {
             ..encrypted.clone()
         };
         for listen in LOOPBACK {
-            assert!(!is_open_store(listen.parse().unwrap(), None), "{listen}");
+            assert_eq!(check_store(&format!("[{listen}]:1"), None), Ok(()));
         }
         for listen in NETWORK {
-            let is_open = |tls| is_open_store(listen.parse().unwrap(), tls);
+            let is_open = |tls| check_store(&format!("{listen}:1"), tls).is_err();
             assert!(is_open(None) && is_open(Some(&encrypted)), "{listen}");
             assert!(!is_open(Some(&verifying)), "{listen}");
         }

@@ -10,7 +10,7 @@
 //! - `help` adds examples to `--help`.
 //! - `demo` builds indexes on a generated TPC-H table under load.
 //!
-//! `units` and `default_collation` implement settings. The remaining modules handle process-wide concerns:
+//! `units` and `store_defaults` implement settings. The remaining modules handle process-wide concerns:
 //! the allocator, logging, file permissions, security warnings, systemd, reloads and restarts.
 
 // The future that executes a statement is nested more deeply than the compiler's default recursion limit
@@ -21,7 +21,6 @@ mod allocator;
 mod check;
 mod client;
 mod config;
-mod default_collation;
 mod demo;
 mod exposure;
 mod file_permissions;
@@ -35,6 +34,7 @@ mod serve;
 mod shipping;
 mod startup;
 mod store;
+mod store_defaults;
 mod store_status;
 mod systemd;
 mod units;

@@ -21,11 +21,10 @@ use ilmenite_tikv::{TikvOptions, TikvStore};
 use tokio::runtime::Runtime;
 
 use crate::config::{ServerArgs, Switch};
-use crate::default_collation::StoreDefaults;
 use crate::shipping::{InProcessStore, SecretKeys, ShippingProcess, StoreStopReason};
 use crate::startup::{self, CheckedInputs, STOP, shutdown_signal};
 use crate::units::ByteSize;
-use crate::{exposure, file_permissions, restart, systemd};
+use crate::{exposure, file_permissions, restart, store_defaults, systemd};
 
 /// The default grace period for running statements and transactions after SIGTERM, and in a switchover.
 pub(crate) const DRAIN: Duration = Duration::from_secs(4);
@@ -239,9 +238,10 @@ async fn start_server(
         ran.map_err(|e| format!("--init-file {}: {e}", path.display()))?;
         tracing::warn!(file = %path.display(), "ran the statements of --init-file without authentication");
     }
-    if let Some(defaults) = StoreDefaults::of(args) {
-        defaults.warn_if_not_in_effect(engine);
+    if let Some(password) = &args.root_password {
+        exposure::secure_root(engine, password).await?;
     }
+    store_defaults::warn_if_not_in_effect(args, engine);
     let (runtimes, statements) = StatementRuntimes::start().map_err(|e| e.to_string())?;
     if let Err(error) = engine.catalog.review_upgrade(finalizes).await {
         tracing::warn!(%error, "cannot check or finalize the upgrade; see ADMIN SHOW UPGRADE");

@@ -16,8 +16,7 @@ use ilmenite_tikv::{TikvOptions, TikvStore};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::config::ServerArgs;
-use crate::default_collation::StoreDefaults;
-use crate::systemd;
+use crate::{store_defaults, systemd};
 
 /// The shutdown timeout, chosen so that the process exits within 10 s of SIGTERM. Work that is still running
 /// is aborted as in a crash: no acknowledged write is lost, and jobs resume at the next start.
@@ -25,6 +24,8 @@ pub(crate) const STOP: Duration = Duration::from_secs(9);
 /// The default memory limit, as a percentage of the machine's or cgroup's memory. The rest is left for the
 /// page cache and for allocator overhead.
 const MEMORY_PERCENT: u64 = 80;
+/// The name of the default directory of `--secure-file-priv`.
+const FILES_DIRECTORY: &str = "ilmenite-files";
 /// A node's lease on a replicated store. The lease cannot be renewed while its region has no leader, and a
 /// round of a Raft election takes up to 20 seconds with TiKV's defaults.
 const REPLICATED_LEASE: Duration = Duration::from_secs(45);
@@ -121,6 +122,22 @@ fn process_lock(dir: &Path) -> Option<String> {
     Some(format!("{}:{}:{local_id}", metadata.dev(), metadata.ino()))
 }
 
+/// Returns the only directory that statements may access. The default one is not created, because most servers never use
+/// it, and its parent may be read-only.
+fn files_directory(args: &ServerArgs) -> std::io::Result<PathBuf> {
+    if let Some(dir) = &args.secure_file_priv {
+        std::fs::create_dir_all(dir)?;
+        return dir.canonicalize();
+    }
+    let dir = match args.store().contains("://") {
+        true => std::env::current_dir()?.join(FILES_DIRECTORY),
+        false => Path::new(args.store())
+            .canonicalize()?
+            .with_file_name(FILES_DIRECTORY),
+    };
+    Ok(dir.canonicalize().unwrap_or(dir))
+}
+
 /// Starts the node's services on `store`. `data_dir` is the node's directory for temporary files.
 pub(crate) async fn open_engine(
     args: &ServerArgs,
@@ -130,9 +147,8 @@ pub(crate) async fn open_engine(
     is_replicated: bool,
     data_dir: PathBuf,
 ) -> Result<Arc<NodeServices>, String> {
-    if let Some(defaults) = StoreDefaults::of(args) {
-        defaults.apply_to_new_store(&store).await?;
-    }
+    let initialized = ilmenite_catalog::bootstrap_with(&store, store_defaults::of(args)).await;
+    initialized.map_err(|e| e.to_string())?;
     let url = args.store();
     let mut config = NodeServicesConfig::new(store, data_dir);
     config.forwards_ids = !config.store.exclusive();
@@ -161,13 +177,10 @@ pub(crate) async fn open_engine(
     if let Some(slots) = args.slots {
         config.slots = slots;
     }
-    if let Some(dir) = &args.secure_file_priv {
-        let real = std::fs::create_dir_all(dir).and_then(|()| dir.canonicalize());
-        let real = real.map_err(|e| format!("--secure-file-priv {}: {e}", dir.display()))?;
-        config
-            .fixed
-            .push(("secure_file_priv", real.display().to_string()));
-    }
+    let files = files_directory(args).map_err(|e| format!("--secure-file-priv: {e}"))?;
+    config
+        .fixed
+        .push(("secure_file_priv", files.display().to_string()));
     for (variable, file) in [
         ("socket", &listen.socket),
         ("ssl_cert", &args.tls_cert),

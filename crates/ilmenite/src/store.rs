@@ -15,7 +15,7 @@ use crate::shipping::{InProcessStore, ShippingProcess, StoreStopReason};
 use crate::startup::shutdown_signal;
 use crate::store_status::OfStore;
 use crate::units::ByteSize;
-use crate::{exposure, restart, serve, systemd};
+use crate::{restart, serve, systemd};
 
 /// The grace period for in-flight requests after SIGTERM. Streams that clients still hold open are then
 /// closed.
@@ -59,7 +59,7 @@ pub(crate) async fn run(args: StoreArgs) -> Result<(), String> {
         .name_partitions_with(crate::partition_names::namer(None));
     let mut options = ServerOptions {
         address: advertise,
-        tls: tls.clone(),
+        tls,
         testing,
         stores,
         ..Default::default()
@@ -83,7 +83,6 @@ pub(crate) async fn run(args: StoreArgs) -> Result<(), String> {
             return Err(error);
         }
     };
-    exposure::warn_about_open_store(server.address(), tls.as_ref());
     tracing::info!(address = %server.address(), "store is ready for connections");
     systemd::notify_ready(&format!("Listening on {}", server.address()));
     let ended = tokio::select! {

@@ -231,7 +231,7 @@ impl CaseRunner {
     /// value from the group would be a correct result.
     pub(crate) async fn is_undetermined(&mut self, case: &Case) -> bool {
         let strict = "SET @mode = @@sql_mode, sql_mode = 'ONLY_FULL_GROUP_BY'";
-        let explain = format!("EXPLAIN {}", case.subject[0].sql(Style::Plain));
+        let explain = format!("EXPLAIN FORMAT = ROW {}", case.subject[0].sql(Style::Plain));
         let explain = explain.replace("?`", "").replace('`', "");
         self.ours.run(strict).await;
         let outcome = self.ours.run(&explain).await;

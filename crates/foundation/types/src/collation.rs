@@ -77,6 +77,7 @@ impl Collation {
     pub const LEGACY_LATIN1_BIN: Collation = Collation(&LEGACY_LATIN1_BIN);
     pub const UTF8MB3_GENERAL_CI: Collation = numbered(33);
     pub const UTF8MB4_BIN: Collation = numbered(46);
+    pub const UTF8MB4_0900_AI_CI: Collation = numbered(255);
     pub const UTF8MB4_GENERAL_CI: Collation = numbered(45);
 
     /// Looks up a collation by name, ignoring case. The prefix `utf8_` is an alias for `utf8mb3_`.

@@ -29,8 +29,9 @@ pub(crate) fn merge<T: Args>(matches: &ArgMatches) -> Result<(T, Vec<NodeSetting
             (_, Some(value)) => (OsStr::new(value), "file"),
             _ => continue,
         };
+        let is_password = name.ends_with("password");
         // Expanding it would silently select a new store where a directory named `~` is already in use.
-        if Path::new(value).starts_with("~") {
+        if Path::new(value).starts_with("~") && !is_password {
             return Err(format!(
                 "--{name}: only a shell expands `~`; write the full path, or ./~ for a directory of that name"
             ));
@@ -38,8 +39,10 @@ pub(crate) fn merge<T: Args>(matches: &ArgMatches) -> Result<(T, Vec<NodeSetting
         flags.push(OsString::from_iter([OsStr::new(&format!("--{name}=")), value]));
         explicit.push(NodeSetting {
             name: name.to_owned(),
-            // Secrets occur only in URIs.
-            value: redact_uri(&value.to_string_lossy()),
+            value: match is_password {
+                true => "***".into(),
+                false => redact_uri(&value.to_string_lossy()),
+            },
             source: source.to_owned(),
             default: default_in_help(arg),
         });

@@ -46,6 +46,9 @@ impl ServerArgs {
         ] {
             dir.iter().try_for_each(|dir| check_directory(flag, dir))?;
         }
+        if self.root_password.as_deref() == Some("") {
+            return Err("--root-password must not be empty".into());
+        }
         self.validate_store()?;
         self.shipping.validate()?;
         self.security.validate()
@@ -101,6 +104,9 @@ impl StoreArgs {
                 "clients cannot connect to the wildcard address in --listen {listen}; specify a reachable \
                  address with --advertise"
             ));
+        }
+        if self.allow_insecure != Some(true) {
+            crate::exposure::check_store(listen, self.security.files()?.as_ref())?;
         }
         check_directory("--path", &self.path())?;
         self.shipping.validate()?;

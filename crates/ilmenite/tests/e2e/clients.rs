@@ -566,14 +566,6 @@ async fn status_port() {
             "{version}"
         );
         assert!(status.to_string().contains(&version), "{status}");
-        let jobs: serde_json::Value = serde_json::from_str(&server.get("/api/ddl/jobs").await).expect("JSON");
-        let newest = &jobs.as_array().expect("a list")[0];
-        assert_eq!(newest["job_type"], "add index /* ingest */");
-        assert_eq!(newest["job_id"], job::newest(&mut conn).await.id);
-        let one: serde_json::Value =
-            serde_json::from_str(&server.get(&format!("/api/ddl/jobs/{}", newest["job_id"])).await)
-                .expect("JSON");
-        assert_eq!(&one, newest);
         assert!(server.metric("ilmenite_statement_seconds_count").await > 0.0);
         assert!(server.metric("ilmenite_task_tasks_ended_total").await > 0.0);
     })

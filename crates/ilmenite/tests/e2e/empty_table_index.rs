@@ -132,7 +132,11 @@ async fn add_index_on_an_empty_table_is_fast_on_three_nodes() {
             for conn in &mut conns {
                 let plan = format!(
                     "{:?}",
-                    rows(conn, "EXPLAIN SELECT b, c FROM t FORCE INDEX (i_b) WHERE b = 1").await
+                    rows(
+                        conn,
+                        "EXPLAIN FORMAT = ROW SELECT b, c FROM t FORCE INDEX (i_b) WHERE b = 1"
+                    )
+                    .await
                 );
                 assert!(plan.contains("index:i_b"), "round {round}: {plan}");
             }

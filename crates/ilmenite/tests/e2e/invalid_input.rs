@@ -1,5 +1,6 @@
 //! Tests that invalid input produces a clear error and changes nothing.
 
+use crate::support::http::ConsoleClient;
 use crate::support::load::{TABLE, create};
 use crate::support::s3::{BUCKET, KEY_ID, S3, SECRET};
 use crate::support::{Server, admin_check, code, error, job, rows, run, value, within};
@@ -63,7 +64,8 @@ async fn a_storage_uri_that_does_not_work_is_refused_when_it_is_set() {
         run(&mut conn, "ALTER TABLE t ADD INDEX i (b)").await;
         let jobs = rows(&mut conn, "SELECT * FROM information_schema.ddl_jobs").await;
         let processes = rows(&mut conn, "SHOW FULL PROCESSLIST").await;
-        let web = server.get("/api/ddl/jobs").await + &server.get("/status").await;
+        let console = ConsoleClient::login(server.status_address(), "root", "").await;
+        let web = console.get("/api/v1/jobs").await.body + &server.get("/status").await;
         assert_no_secret(&format!(
             "{shown} {listed:?} {jobs:?} {processes:?} {web} {}",
             server.log()

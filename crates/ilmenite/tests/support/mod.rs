@@ -206,7 +206,7 @@ impl Server {
             is_worker: false,
             program: Program::Current,
             args,
-            env: BTreeMap::new(),
+            env: BTreeMap::from([("ILMENITE_SECURE_FILE_PRIV", data_root().display().to_string())]),
             working_dir: None,
             port: 0,
             status_port: 0,
@@ -265,6 +265,11 @@ impl Server {
         self.stop().await;
         self.env.insert("MIMALLOC_PURGE_DELAY", "0".to_owned());
         self.restart().await;
+    }
+
+    /// Returns the additional environment variables of the next start.
+    pub(crate) fn env_mut(&mut self) -> &mut BTreeMap<&'static str, String> {
+        &mut self.env
     }
 
     /// Sets the system time zone for the next start.
@@ -345,8 +350,6 @@ impl Server {
         command
             .args(["--port", &self.port.to_string()])
             .args(["--status-port", &self.status_port.to_string()])
-            .arg("--secure-file-priv")
-            .arg(data_root())
             .args(&self.args)
             .envs(&self.env);
         if let Some(dir) = &self.working_dir {

@@ -49,9 +49,15 @@ async fn assert_reads_agree(conn: &mut Conn, rng: &mut StdRng) {
                 format!("SELECT {wanted} FROM w {hint} INDEX ({indexes}) WHERE {condition}")
             };
             let (forced, ignored) = (query("FORCE", index), query("IGNORE", &every));
-            let plan = format!("{:?}", rows(conn, &format!("EXPLAIN {forced}")).await);
+            let plan = format!(
+                "{:?}",
+                rows(conn, &format!("EXPLAIN FORMAT = ROW {forced}")).await
+            );
             assert!(plan.contains(&format!("index:{index}(")), "{forced}: {plan}");
-            let plan = format!("{:?}", rows(conn, &format!("EXPLAIN {ignored}")).await);
+            let plan = format!(
+                "{:?}",
+                rows(conn, &format!("EXPLAIN FORMAT = ROW {ignored}")).await
+            );
             assert!(!plan.contains("index:"), "{ignored}: {plan}");
             let mut by_index = rows(conn, &forced).await;
             let mut by_table = rows(conn, &ignored).await;

@@ -4,7 +4,6 @@ use ilmenite_error::Result;
 
 use crate::context::JobContext;
 use crate::job::{Finding, Severity};
-use crate::source_server::Flavor;
 use crate::{accounts, check, prepared_xa, settings, switch};
 
 /// Returns the problems of the copy, and those that a later cut-over would have.
@@ -28,15 +27,6 @@ pub(crate) async fn run(job: &JobContext) -> Result<Vec<Finding>> {
     prepared_xa::check(job, &mut source, &mut findings).await?;
     check::dialect::check(job, &mut source, false, &mut findings).await?;
     drop(source);
-    if matches!(job.source.flavor, Flavor::MySql | Flavor::MariaDb)
-        && &*job.services.globals.get("ilmenite_explain_style") != "mysql"
-    {
-        findings.warning(
-            "EXPLAIN has TiDB's columns here, which tools such as Percona Toolkit and mydumper cannot read; \
-             run SET GLOBAL ilmenite_explain_style = 'mysql'"
-                .to_owned(),
-        );
-    }
     if job.request.follow {
         switch::plan::preview(job, &mut findings).await?;
     }

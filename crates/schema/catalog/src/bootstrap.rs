@@ -5,36 +5,23 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use ilmenite_store::format::Format;
 use ilmenite_store::{Check, CommitOptions, StoreRef, run_txn};
-use ilmenite_types::Collation;
 
 use crate::error::{Error, Result};
 use crate::format::initial_version;
 use crate::meta::{AffectedTable, Meta, SchemaDiff, owner_marks};
-use crate::{Name, SchemaInfo, SchemaState, keys};
+use crate::{Name, SchemaInfo, SchemaState, Settings, StoreDefaults, keys};
 
 /// TiDB's job type number for CREATE DATABASE.
 const CREATE_SCHEMA: u8 = 1;
 
-/// The settings with which a new store is initialized.
-pub struct InitialSettings {
-    /// The default collation of the database `test`.
-    pub collation: Collation,
-    /// The names and values of global variables, which are stored as SET GLOBAL stores them.
-    pub variables: Vec<(&'static str, &'static str)>,
-}
-
-/// Calls `bootstrap_with` with the default settings.
+/// Initializes the store with MySQL's defaults, unless it is already initialized.
 pub(crate) async fn bootstrap(store: &StoreRef) -> Result<()> {
-    let settings = InitialSettings {
-        collation: Collation::UTF8MB4_BIN,
-        variables: Vec::new(),
-    };
-    bootstrap_with(store, &settings).await
+    bootstrap_with(store, StoreDefaults::MYSQL).await
 }
 
 /// Initializes the store unless it is already initialized. Several nodes may try concurrently, and one
 /// transaction wins. Fails with `OtherOwner` if TiDB initialized the store.
-pub fn bootstrap_with<'a>(store: &'a StoreRef, settings: &'a InitialSettings) -> BoxFuture<'a, Result<()>> {
+pub fn bootstrap_with(store: &StoreRef, defaults: StoreDefaults) -> BoxFuture<'_, Result<()>> {
     Box::pin(async move {
         let ts = store.timestamp().await?;
         let found = store.batch_get(&owner_marks(), ts).await?;
@@ -49,7 +36,6 @@ pub fn bootstrap_with<'a>(store: &'a StoreRef, settings: &'a InitialSettings) ->
         }
         let version = initial_version(store).await?;
         run_txn(store, CommitOptions::default(), |txn| {
-            let (collation, variables) = (settings.collation, settings.variables.clone());
             async move {
                 let found = txn.batch_get(&owner_marks()).await?;
                 if found[0].is_some() {
@@ -60,21 +46,21 @@ pub fn bootstrap_with<'a>(store: &'a StoreRef, settings: &'a InitialSettings) ->
                 }
                 let format = Format::of_this_program(version);
                 txn.put(keys::BOOTSTRAP, format.encode(), Check::Unchanged)?;
-                for (name, value) in variables {
-                    txn.put([keys::VARIABLES, name.as_bytes()].concat(), value, Check::None)?;
+                for (name, value) in defaults.variables() {
+                    txn.put(Settings::Variables.key(name), value, Check::None)?;
                 }
                 let mut meta = Meta::new(txn);
                 let mut diff = SchemaDiff {
                     kind: CREATE_SCHEMA,
                     ..SchemaDiff::default()
                 };
-                for (name, collation) in [("mysql", Collation::UTF8MB4_BIN), ("test", collation)] {
+                for name in ["mysql", "test"] {
                     let id = meta.alloc_global_ids(1).await?;
                     meta.put_schema(&SchemaInfo {
                         id,
                         name: Name::new(name),
-                        charset: collation.charset().name.into(),
-                        collate: collation.name().into(),
+                        charset: defaults.collation.charset().name.into(),
+                        collate: defaults.collation.name().into(),
                         state: SchemaState::Public,
                         unknown: Default::default(),
                     })?;

@@ -189,6 +189,7 @@ impl Catalog {
                     bootstrap(&store).await?;
                     let running = running_nodes(&store, store.timestamp().await?).await?;
                     format::upgrade(&store, format::UPGRADES, &running).await?;
+                    crate::store_defaults::record_missing(&store).await?;
                     node_number(&store).await?
                 }
                 // A worker needs no number because it has no connections. Hundreds of workers can therefore start

@@ -49,7 +49,7 @@ impl Settings {
         }
     }
 
-    fn key(self, name: &str) -> Bytes {
+    pub(crate) fn key(self, name: &str) -> Bytes {
         [self.prefix(), name.as_bytes()].concat().into()
     }
 }

@@ -15,20 +15,13 @@ const HOST_CACHE: &str = "host_cache";
 /// because the server always uses the stored state and has no other log files to reopen.
 pub(crate) async fn flush(ctx: &mut SessionContext, targets: &[String]) -> Result<StatementOutcome> {
     let has = |target: &str| targets.iter().any(|named| named == target);
+    ctx.check(Privilege::Reload, "", "")?;
     ctx.txn.commit().await?;
     let log = BinaryLog::of(&ctx.engine.catalog).filter(|_| has("LOGS") || has("BINARY"));
-    let has_slow_log = has("LOGS") || has("SLOW");
-    // A missing privilege is only a warning, because released versions let every account run FLUSH.
-    if (has("HOSTS") || has("STATUS") || has_slow_log || log.is_some())
-        && let Err(denied) = ctx.check(Privilege::Reload, "", "")
-    {
-        ctx.warnings.warn(&denied);
-        return Ok(StatementOutcome::default());
-    }
     if let Some(log) = log {
         ctx.statement.until_stopped(log.rotate()).await?;
     }
-    if has_slow_log {
+    if has("LOGS") || has("SLOW") {
         flush_slow_log(ctx).await?;
     }
     if has("HOSTS") {

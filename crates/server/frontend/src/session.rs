@@ -205,8 +205,8 @@ impl Session {
     fn greet(&mut self) -> Result<()> {
         if self.collation != 0 {
             let number = self.collation;
-            let collation =
-                collation_numbered(number).ok_or_else(|| Error::unknown_charset(format!("#{number}")))?;
+            let collation = collation_numbered(number, self.ctx.vars.utf8mb4_collation)
+                .ok_or_else(|| Error::unknown_charset(format!("#{number}")))?;
             let (charset, name) = (collation.charset().name, collation.name());
             check_client_charset(collation.charset())?;
             for variable in [
@@ -284,7 +284,7 @@ impl Session {
         let connection = self.ctx.vars.collation_connection;
         Some(match connection.charset() == charset {
             true => connection,
-            false => charset.default_collation(),
+            false => self.ctx.vars.collation_of(charset),
         })
     }
 
@@ -614,7 +614,7 @@ impl Session {
 
 /// Returns the collation for a MySQL collation ID. An unsupported collation maps to its character set's
 /// default collation, because clients use the ID only to select a character set.
-fn collation_numbered(number: u16) -> Option<Collation> {
+fn collation_numbered(number: u16, utf8mb4: Collation) -> Option<Collation> {
     let known = Collation::by_id(number);
     let charset = match number {
         2 | 21 | 27 => "latin2",
@@ -625,13 +625,14 @@ fn collation_numbered(number: u16) -> Option<Collation> {
         248 | 250 => "gb18030",
         _ => return known,
     };
-    known.or_else(|| Charset::by_name(charset).map(Charset::default_collation))
+    known.or_else(|| Charset::by_name(charset).map(|charset| charset.collation_beside(utf8mb4)))
 }
 
 #[cfg(test)]
 #[test]
 fn clients_name_a_character_set_by_any_of_its_collations() {
-    let charset = |number| collation_numbered(number).map(|collation| collation.charset().name);
+    let charset =
+        |number| collation_numbered(number, Collation::UTF8MB4_BIN).map(|collation| collation.charset().name);
     let named = [8, 28, 33, 45, 234, 248, 303].map(charset);
     let expected = [
         "latin1", "gbk", "utf8mb3", "utf8mb4", "utf8mb4", "gb18030", "utf8mb4",

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ilmenite_base::redact::redact_uri;
-use ilmenite_catalog::Settings;
+use ilmenite_catalog::{Settings, StoreDefaults};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::StatementOutcome;
 use ilmenite_expr::UserVariable;
@@ -37,7 +37,7 @@ enum PendingAssignment {
         at: usize,
         text: String,
     },
-    /// `SET GLOBAL x = DEFAULT`, which deletes the stored value.
+    /// `SET GLOBAL x = DEFAULT`, which restores the built-in default.
     GlobalDefault {
         at: usize,
     },
@@ -268,14 +268,7 @@ async fn variable(
         ))
         .await?;
     }
-    let normalized = match def.normalize(&value) {
-        // Released versions accepted any text. Keeping the old value cannot shorten the retention.
-        Err(error) if def.kind == VariableKind::Duration && value != SetValue::Null => {
-            ctx.warnings.warn(&error);
-            return Ok(());
-        }
-        normalized => normalized?,
-    };
+    let normalized = def.normalize(&value)?;
     if normalized.clamped {
         ctx.warnings
             .warn(&Error::truncated_wrong_value(def.name, value.text()));
@@ -513,7 +506,7 @@ async fn set_global(ctx: &mut SessionContext, at: usize, text: Option<&str>) -> 
     if def.name == "tidb_cloud_storage_uri" && !value.is_empty() {
         engine.ddl.renew_storage_credentials(&value).await?;
     }
-    let stored = text.map(|text| Bytes::copy_from_slice(text.as_bytes()));
+    let stored = (text.is_some() || StoreDefaults::includes(def.name)).then(|| Bytes::from(value));
     engine
         .catalog
         .put_settings(Settings::Variables, vec![(def.name.to_string(), stored)])

@@ -90,7 +90,14 @@ impl<'a> Client<'a> {
         let half_open = admission.half_open.admit();
         let greet = async {
             let tls = shared.tls.get();
-            let (mut io, hello) = handshake::greet(io, engine.version(), self.id, &nonce, Some(&tls)).await?;
+            let (mut io, hello) = handshake::greet(
+                io,
+                handshake::ServerIdentity::of(engine),
+                self.id,
+                &nonce,
+                Some(&tls),
+            )
+            .await?;
             if io.tls().is_some() {
                 engine.registry.counters.increment(Counter::Ssl_accepts);
             }

@@ -5,6 +5,8 @@ use bytes::Bytes;
 use ilmenite_auth::NATIVE;
 use ilmenite_base::rng;
 use ilmenite_error::Error;
+use ilmenite_session::NodeServices;
+use ilmenite_types::Collation;
 use mysql_common::constants::{CapabilityFlags, StatusFlags};
 use tokio_rustls::TlsAcceptor;
 
@@ -13,8 +15,6 @@ use crate::packet::{MalformedPacket, PacketIo, ReadError, Reader};
 
 const NONCE_BYTES: usize = 20;
 pub(crate) type Nonce = [u8; NONCE_BYTES];
-/// The collation ID of `utf8mb4_bin`.
-const GREETING_COLLATION: u8 = 46;
 
 /// Returns the capability flags that the server advertises.
 pub(crate) fn capabilities(tls: bool) -> CapabilityFlags {
@@ -130,16 +130,37 @@ pub(crate) fn nonce() -> Nonce {
     nonce
 }
 
-pub(crate) fn put_greeting(out: &mut Vec<u8>, version: &str, id: u64, nonce: &Nonce, tls: bool) {
+/// The server's description of itself in the greeting.
+pub(crate) struct ServerIdentity<'a> {
+    version: &'a str,
+    /// The ID of the default collation of `utf8mb4`, which some clients adopt.
+    collation: u8,
+}
+
+impl ServerIdentity<'_> {
+    pub(crate) fn of(engine: &NodeServices) -> ServerIdentity<'_> {
+        /// The ID of `utf8mb4_general_ci`, which MariaDB also sends if its collation's ID exceeds one byte.
+        const SUBSTITUTE: u8 = 45;
+        let default = Collation::by_name(&engine.globals.get("default_collation_for_utf8mb4"));
+        ServerIdentity {
+            version: engine.version(),
+            collation: default
+                .and_then(|default| default.id().try_into().ok())
+                .unwrap_or(SUBSTITUTE),
+        }
+    }
+}
+
+pub(crate) fn put_greeting(out: &mut Vec<u8>, server: &ServerIdentity, id: u64, nonce: &Nonce, tls: bool) {
     let flags = capabilities(tls).bits();
     out.push(10);
-    out.extend_from_slice(version.as_bytes());
+    out.extend_from_slice(server.version.as_bytes());
     out.push(0);
     out.extend_from_slice(&(id as u32).to_le_bytes());
     out.extend_from_slice(&nonce[..8]);
     out.push(0);
     out.extend_from_slice(&(flags as u16).to_le_bytes());
-    out.push(GREETING_COLLATION);
+    out.push(server.collation);
     out.extend_from_slice(&StatusFlags::SERVER_STATUS_AUTOCOMMIT.bits().to_le_bytes());
     out.extend_from_slice(&((flags >> 16) as u16).to_le_bytes());
     out.push(NONCE_BYTES as u8 + 1);
@@ -154,12 +175,12 @@ pub(crate) fn put_greeting(out: &mut Vec<u8>, version: &str, id: u64, nonce: &No
 /// response.
 pub(crate) async fn greet(
     mut io: PacketIo,
-    version: &str,
+    server: ServerIdentity<'_>,
     id: u64,
     nonce: &Nonce,
     tls: Option<&TlsAcceptor>,
 ) -> Result<(PacketIo, ClientHello), HandshakeError> {
-    io.put(|out| put_greeting(out, version, id, nonce, tls.is_some()));
+    io.put(|out| put_greeting(out, &server, id, nonce, tls.is_some()));
     io.flush().await?;
     let mut payload = io.read_packet().await?;
     let flags = Reader::new(payload.clone()).uint(4)? as u32;
@@ -265,11 +286,7 @@ pub(crate) fn parse_change_user(
     let n = r.u8()? as usize;
     r.bytes(n)?;
     let database = Some(text(r.zero_terminated())).filter(|d| !d.is_empty());
-    let collation = if r.is_empty() {
-        GREETING_COLLATION.into()
-    } else {
-        r.uint(2)? as u16
-    };
+    let collation = if r.is_empty() { 0 } else { r.uint(2)? as u16 };
     let plugin = if r.is_empty() {
         String::new()
     } else {
@@ -300,7 +317,11 @@ mod tests {
     fn greeting_has_the_published_layout() {
         let mut out = Vec::new();
         let nonce = [7; NONCE_BYTES];
-        put_greeting(&mut out, "8.0.36-X", 9, &nonce, false);
+        let server = ServerIdentity {
+            version: "8.0.36-X",
+            collation: 46,
+        };
+        put_greeting(&mut out, &server, 9, &nonce, false);
         assert_eq!(out[0], 10);
         assert_eq!(&out[1..10], b"8.0.36-X\0");
         assert_eq!(&out[10..14], [9, 0, 0, 0]);

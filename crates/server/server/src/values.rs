@@ -108,7 +108,7 @@ fn flags(column: &ResultColumn, is_text: bool) -> FieldFlags {
     }
     // As in MySQL, computed numbers have the BINARY flag and numeric table columns do not. Unlike in MySQL,
     // text with a `_bin` collation does not have the flag. The flag makes some clients return bytes instead
-    // of strings, which would affect most text because Ilmenite's default collation is a `_bin` collation.
+    // of strings, which would affect most text in a store with TiDB's default collation.
     let is_column = !column.original_name.is_empty();
     flags.set(FieldFlags::BINARY, !(is_text || numeric && is_column));
     flags

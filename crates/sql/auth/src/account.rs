@@ -7,7 +7,7 @@ pub(crate) mod snapshot;
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use base64::Engine as _;
@@ -325,6 +325,25 @@ impl Account {
         Ok(catalog.put_settings_since(mark, Settings::Users, rows).await?)
     }
 
+    /// Returns whether this is the initial account, and needs neither a password nor a client certificate.
+    pub fn is_unsecured_root(&self) -> bool {
+        self.user == "root" && self.host == "%" && self.needs_no_credentials()
+    }
+
+    pub fn needs_no_credentials(&self) -> bool {
+        let needs_certificate = match &self.required {
+            Requirement::None | Requirement::Ssl => false,
+            Requirement::X509 => true,
+            Requirement::Specified { subject, issuer, .. } => subject.is_some() || issuer.is_some(),
+        };
+        self.credential.is_passwordless() && !needs_certificate
+    }
+
+    /// Returns whether a client at `host`, which matches the account, may try to log in.
+    pub fn admits(&self, host: &str) -> bool {
+        !self.locked && (is_local_host(host) || !self.is_unsecured_root())
+    }
+
     /// Returns the initial account of a new server: `root` with an empty password and all privileges.
     pub fn root() -> Account {
         let credential = Credential::Native { hash: String::new() };
@@ -333,6 +352,14 @@ impl Account {
             ..Account::new("root".into(), "%".into(), credential)
         }
     }
+}
+
+/// Returns whether a client's host is this machine.
+pub fn is_local_host(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost")
+        || host
+            .parse()
+            .is_ok_and(|address: IpAddr| address.to_canonical().is_loopback())
 }
 
 /// Returns the account that `user` logs in to from `host`. The most specific matching host pattern wins.

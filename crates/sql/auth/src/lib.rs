@@ -23,7 +23,7 @@ pub use account::password::FailedLogins;
 pub use account::snapshot::{Accounts, mandatory_roles};
 pub use account::{
     Account, AccountChange, AccountKey, CACHING_SHA2, Credential, FastAuthCache, Login, NATIVE,
-    USER_CHARS_MAX, choose, same,
+    USER_CHARS_MAX, choose, is_local_host, same,
 };
 pub use decoy_account::decoy;
 pub use login_throttle::LoginThrottle;

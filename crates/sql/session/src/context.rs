@@ -273,7 +273,6 @@ impl SessionContext {
     pub fn lex_mode(&self) -> LexMode {
         LexMode {
             charset: Some(self.vars.client_charset).filter(|charset| !charset.is_kept()),
-            stored: false,
             ..stored_lex_mode(self.vars.sql_mode)
         }
     }

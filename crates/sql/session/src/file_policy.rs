@@ -17,12 +17,10 @@ impl FilePolicy {
     /// them.
     pub fn barred(&self, path: &Path) -> Option<String> {
         let allowed = self.globals.get("secure_file_priv");
-        // An empty `secure_file_priv` is a prefix of every path, so it allows all paths.
         let Some(real) = real_path(path).filter(|real| real.starts_with(&*allowed)) else {
-            return Some(match &*allowed {
-                "" => "the path cannot be resolved".into(),
-                _ => format!("the path is outside the directory allowed by --secure-file-priv ({allowed})"),
-            });
+            return Some(format!(
+                "the path is outside the directory allowed by --secure-file-priv ({allowed})"
+            ));
         };
         let mut own = self.own_files.iter().filter_map(|own| own.canonicalize().ok());
         let is_own = own.any(|own| real.starts_with(&own) && !Path::new(&*allowed).starts_with(&own));

@@ -473,14 +473,14 @@ impl NodeServices {
         self.accounts().find(user, host).cloned()
     }
 
-    /// Starts a login to the account that matches `user` and `host`, or to a decoy account if no unlocked
-    /// account matches. Fails with error 3159 if TLS is required and the connection is unencrypted.
+    /// Starts a login to the account that matches `user` and `host`, or to a decoy account if that account
+    /// does not admit the client. Fails with error 3159 if TLS is required and the connection is unencrypted.
     pub(crate) fn login(&self, user: &str, host: &str, tls: bool) -> Result<Login> {
         if !tls && self.globals.flag("require_secure_transport") {
             return Err(Error::secure_transport_required());
         }
         let accounts = self.accounts();
-        let found = ilmenite_auth::choose(&accounts, user, host).filter(|a| !a.locked);
+        let found = ilmenite_auth::choose(&accounts, user, host).filter(|account| account.admits(host));
         let account = match found {
             Some(account) => account.clone(),
             None => decoy(&accounts, &self.secret, user),

@@ -323,6 +323,8 @@ impl Globals {
             .into_iter()
             .filter_map(|(name, value)| Some((position(name)?, Arc::from(value))))
             .filter(|(at, _)| !VARIABLES[*at].read_only && !VARIABLES[*at].instance)
+            // An earlier release may have stored a value that never had an effect.
+            .filter(|(at, _)| VARIABLES[*at].effect != crate::VariableEffect::Fixed)
             .collect();
         self.current.rcu(|old| {
             let mut values = self.base.clone();

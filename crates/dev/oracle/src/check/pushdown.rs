@@ -77,7 +77,7 @@ impl RunningOracleCheck<'_> {
             return Ok(None);
         }
         let pushed = self.ask(sql.to_owned()).await?;
-        if let Outcome::Rows(plan) = self.ours.run(&format!("EXPLAIN {sql}")).await {
+        if let Outcome::Rows(plan) = self.ours.run(&format!("EXPLAIN FORMAT = ROW {sql}")).await {
             let in_store = plan.iter().filter(|row| row[2].as_deref() == Some("cop[tikv]"));
             let ids = Vec::from_iter(in_store.filter_map(|row| row[0].as_deref()));
             counts.compared += 1;

@@ -1,25 +1,26 @@
-//! Tests `--default-collation`, `--mysql-defaults`, and the note about character sets that default to a binary
-//! collation.
+//! Tests the defaults of a new store, and `--default-collation` and `--mysql-defaults`, which choose others.
 
 use mysql_async::prelude::Queryable;
-use mysql_async::{Conn, Row, Value};
+use mysql_async::{Row, Value};
+use tokio::io::AsyncReadExt;
 
-use crate::support::{Server, rows, run, value};
+use crate::support::{Server, columns, refused, rows, run, value};
 
-/// Runs a statement and returns its notes and warnings.
-async fn warnings(conn: &mut Conn, statement: &str) -> Vec<String> {
-    run(conn, statement).await;
-    let found = rows(conn, "SHOW WARNINGS").await;
-    found.iter().map(|row| row.join(" ")).collect()
+/// Returns the ID of the collation in the server's greeting.
+async fn greeting_collation(server: &Server) -> u8 {
+    let mut socket = tokio::net::TcpStream::connect(server.address()).await.unwrap();
+    let mut greeting = vec![0; socket.read_u32_le().await.unwrap() as usize];
+    socket.read_exact(&mut greeting).await.unwrap();
+    // The version ends with a zero. The connection id, a part of the nonce, a zero and two bytes of flags follow.
+    greeting[greeting.iter().position(|byte| *byte == 0).unwrap() + 16]
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn default_collation_is_stored_in_a_new_store() {
-    let mut server = Server::with_args(&["--default-collation", "utf8mb4_0900_ai_ci"]).await;
-    assert!(!server.log().contains("applies only to a new store"));
-    server.stop().await;
-    server.set_args(&[]);
-    server.restart().await;
+async fn new_store_has_the_collations_of_mysql() {
+    let server = Server::start().await;
+    assert_eq!(greeting_collation(&server).await, 255);
+    let mut conn = server.connect().await;
+    run(&mut conn, "SET GLOBAL collation_server = DEFAULT").await;
     let mut conn = server.connect().await;
     run(&mut conn, "CREATE DATABASE app").await;
     for (table, options, collation) in [
@@ -28,23 +29,25 @@ async fn default_collation_is_stored_in_a_new_store() {
         ("app.unicode", "CHARSET utf8mb4", "utf8mb4_0900_ai_ci"),
         ("app.western", "CHARSET latin1", "latin1_swedish_ci"),
     ] {
-        let notes = warnings(&mut conn, &format!("CREATE TABLE {table} (a TEXT) {options}")).await;
-        assert!(notes.is_empty(), "{notes:?}");
+        run(
+            &mut conn,
+            &format!("CREATE TABLE {table} (a CHAR(9) UNIQUE) {options}"),
+        )
+        .await;
         run(&mut conn, &format!("INSERT INTO {table} VALUES ('a')")).await;
         let query = format!("SELECT COLLATION(a) FROM {table} WHERE a = 'A'");
         assert_eq!(value(&mut conn, &query).await, collation);
+        assert_eq!(
+            refused(&mut conn, &format!("INSERT INTO {table} VALUES ('A')")).await,
+            1062
+        );
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql_defaults_apply_only_to_a_new_store() {
-    let mut server = Server::with_args(&["--mysql-defaults"]).await;
-    assert!(!server.log().contains("applies only to a new store"));
+async fn new_store_has_the_explain_output_of_mysql() {
+    let server = Server::start().await;
     let mut conn = server.connect().await;
-    assert_eq!(
-        value(&mut conn, "SELECT @@collation_server").await,
-        "utf8mb4_0900_ai_ci"
-    );
     run(&mut conn, "CREATE TABLE test.t (id INT PRIMARY KEY)").await;
     run(&mut conn, "INSERT INTO test.t VALUES (1), (2), (3)").await;
     let plan: Vec<Row> = conn
@@ -53,20 +56,32 @@ async fn mysql_defaults_apply_only_to_a_new_store() {
         .unwrap();
     let numbers = ["id", "rows", "filtered"].map(|column| plan[0][column].clone());
     assert_eq!(numbers, [Value::Int(1), Value::Int(2), Value::Double(100.0)]);
+}
 
-    run(&mut conn, "SET GLOBAL ilmenite_explain_style = 'tidb'").await;
-    drop(conn);
+#[tokio::test(flavor = "multi_thread")]
+async fn defaults_of_tidb_apply_only_to_a_new_store_and_last() {
+    let mut server = Server::with_args(&["--mysql-defaults=false"]).await;
+    for args in [&[][..], &["--mysql-defaults"]] {
+        assert!(!server.log().contains("only to a new store"));
+        server.stop().await;
+        server.set_args(args);
+        server.restart().await;
+        assert_eq!(greeting_collation(&server).await, 46);
+        let conn = &mut server.connect().await;
+        assert_eq!(value(conn, "SELECT @@collation_server").await, "utf8mb4_bin");
+        assert_eq!(columns(conn, "EXPLAIN SELECT 1").await[1], "estRows");
+    }
+    assert!(server.log().contains("only to a new store"));
+
+    run(
+        &mut server.connect().await,
+        "SET GLOBAL collation_server = DEFAULT",
+    )
+    .await;
     server.stop().await;
     server.restart().await;
-    assert_eq!(
-        value(&mut server.connect().await, "SELECT @@ilmenite_explain_style").await,
-        "tidb"
-    );
-    assert!(
-        server
-            .log()
-            .contains("--mysql-defaults applies only to a new store")
-    );
+    let collation = value(&mut server.connect().await, "SELECT @@collation_server").await;
+    assert_eq!(collation, "utf8mb4_0900_ai_ci");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -78,54 +93,5 @@ async fn existing_store_keeps_its_default_collation() {
     let query = "SELECT @@character_set_server, @@collation_server, @@default_collation_for_utf8mb4";
     let defaults = rows(&mut server.connect().await, query).await;
     assert_eq!(defaults, [["latin1", "latin1_bin", "utf8mb4_bin"]]);
-    assert!(server.log().contains("applies only to a new store"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn character_set_that_becomes_case_sensitive_returns_a_note() {
-    let server = Server::start().await;
-    let mut conn = server.connect().await;
-    for (statement, collations) in [
-        ("CREATE TABLE t (a TEXT) CHARSET latin1", &["latin1_bin"][..]),
-        (
-            "CREATE TABLE u (a TEXT CHARSET utf8, b TEXT CHARSET utf8mb3) CHARSET utf8mb4",
-            &["utf8mb4_bin", "utf8mb3_bin"],
-        ),
-        (
-            "CREATE TABLE copied CHARSET latin1 SELECT 'a' AS a",
-            &["latin1_bin"],
-        ),
-        (
-            "CREATE TEMPORARY TABLE own (a TEXT) CHARSET ascii",
-            &["ascii_bin"],
-        ),
-        (
-            "CREATE TEMPORARY TABLE own2 CHARSET ascii SELECT 'a' AS a",
-            &["ascii_bin"],
-        ),
-        ("ALTER TABLE t ADD b TEXT CHARSET ascii", &["ascii_bin"]),
-        ("ALTER TABLE t CHARSET ascii", &["ascii_bin"]),
-        ("ALTER TABLE t CONVERT TO CHARSET utf8mb4", &["utf8mb4_bin"]),
-        ("CREATE DATABASE d CHARSET latin1", &["latin1_bin"]),
-        ("ALTER DATABASE d CHARSET gbk", &["gbk_bin"]),
-        ("CREATE TABLE plain (a TEXT)", &[]),
-        (
-            "CREATE TABLE chosen (a TEXT) CHARSET latin1 COLLATE latin1_bin",
-            &[],
-        ),
-        (
-            "CREATE TABLE bytes (a TEXT CHARSET binary, b CHAR(1) CHARSET latin1 BINARY)",
-            &[],
-        ),
-    ] {
-        let notes = warnings(&mut conn, statement).await;
-        assert_eq!(notes.len(), collations.len(), "{statement}: {notes:?}");
-        for (note, collation) in notes.iter().zip(collations) {
-            let expected = format!("case-sensitive collation '{collation}'");
-            assert!(
-                note.starts_with("Note ") && note.contains(&expected),
-                "{statement}: {note}"
-            );
-        }
-    }
+    assert!(server.log().contains("only to a new store"));
 }

@@ -73,6 +73,12 @@ async fn failed_start_creates_no_data_directory() {
             "cannot listen",
         ),
         (format!("{store} --cluster-ssl-ca no.pem {archive}"), 2, "no.pem"),
+        (
+            "store --path new/data --listen 0.0.0.0:0 --advertise localhost:1".into(),
+            2,
+            "--allow-insecure",
+        ),
+        (format!("{server} --root-password="), 2, "must not be empty"),
     ];
     for (args, code, message) in cases {
         let mut command = binary();

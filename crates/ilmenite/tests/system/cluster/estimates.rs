@@ -6,7 +6,7 @@ use crate::support::cluster::Cluster;
 use crate::support::{rows, run, value};
 
 async fn estimate(conn: &mut Conn, table: &str) -> String {
-    rows(conn, &format!("EXPLAIN SELECT * FROM {table}")).await[0][1].clone()
+    rows(conn, &format!("EXPLAIN FORMAT = ROW SELECT * FROM {table}")).await[0][1].clone()
 }
 
 #[tokio::test(flavor = "multi_thread")]

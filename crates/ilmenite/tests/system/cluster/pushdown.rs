@@ -102,7 +102,7 @@ async fn outcome(conn: &mut Conn, sql: &str, params: Params) -> Outcome {
 
 /// Returns the names of the operators that EXPLAIN shows in the coprocessor.
 async fn in_store(conn: &mut Conn, sql: &str) -> Vec<String> {
-    names_in_store(rows(conn, &format!("EXPLAIN {sql}")).await)
+    names_in_store(rows(conn, &format!("EXPLAIN FORMAT = ROW {sql}")).await)
 }
 
 fn names_in_store(plan: Vec<Vec<String>>) -> Vec<String> {
@@ -353,7 +353,7 @@ async fn pushed_down_scans_are_counted_profiled_and_interruptible() {
         let before = rows_read(&mut pair.on).await;
         run(&mut pair.on, COUNT).await;
         assert_eq!(rows_read(&mut pair.on).await - before, 100);
-        let profile = rows(&mut pair.on, &format!("EXPLAIN ANALYZE {COUNT}")).await;
+        let profile = rows(&mut pair.on, &format!("EXPLAIN ANALYZE FORMAT = ROW {COUNT}")).await;
         assert_eq!(
             names_in_store(profile),
             ["StreamAgg", "Selection", "TableFullScan"]
@@ -364,7 +364,7 @@ async fn pushed_down_scans_are_counted_profiled_and_interruptible() {
         assert_eq!(code(&mut pair.on, &limited).await.0, 3024);
         let id = pair.on.id();
         let kill = async {
-            let explain = format!("EXPLAIN FOR CONNECTION {id}");
+            let explain = format!("EXPLAIN FORMAT = ROW FOR CONNECTION {id}");
             while names_in_store(rows(&mut pair.off, &explain).await).is_empty() {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }

@@ -50,7 +50,6 @@ async fn check_reports_objects_that_would_fail_or_differ_after_the_cut_over() {
         ("warning: shop.notes", "stopwords"),
         ("warning: max_prepared_stmt_count", "adopts"),
         ("warning: wait_timeout", "adopts"),
-        ("warning: EXPLAIN", "ilmenite_explain_style = 'mysql'"),
         ("warning: shop.notes", "a rollback"),
         ("warning: the source forgets read-only mode", "restarts"),
         ("warning: `mover`", "keeps its own password"),

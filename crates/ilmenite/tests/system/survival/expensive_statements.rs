@@ -38,7 +38,7 @@ async fn a_chain_of_ctes_is_planned_and_run_once_each() {
     let text = format!("{} SELECT COUNT(*) FROM c28", chain("SELECT 1 a", 28));
     let count = within(60, "a chain of 28 CTEs", number(&mut conn, &text)).await;
     assert_eq!(count, 1);
-    let explained = rows(&mut conn, &format!("EXPLAIN {text}")).await;
+    let explained = rows(&mut conn, &format!("EXPLAIN FORMAT = ROW {text}")).await;
     assert!(explained.len() < 300, "{} rows", explained.len());
     // All references to a CTE see the same rows, wherever they appear in the query.
     run(&mut conn, "CREATE TABLE t (id INT PRIMARY KEY, r DOUBLE)").await;

@@ -114,7 +114,6 @@ impl SourceSettings {
             pipes_as_concat: self.has_mode("PIPES_AS_CONCAT"),
             real_as_float: self.has_mode("REAL_AS_FLOAT"),
             high_not_precedence: self.has_mode("HIGH_NOT_PRECEDENCE"),
-            stored: false,
             charset: self
                 .client_collation
                 .and_then(Collation::by_id)

@@ -140,7 +140,7 @@ async fn index_on_a_cast_is_used_only_by_sessions_with_the_same_collation() {
         ok(s, &format!("SET NAMES utf8mb4 COLLATE {collation}")).await;
         let plan = super::rows(
             s,
-            "EXPLAIN SELECT * FROM c FORCE INDEX (k) WHERE CAST(j->>'$.n' AS CHAR(20)) = 'a'",
+            "EXPLAIN FORMAT = ROW SELECT * FROM c FORCE INDEX (k) WHERE CAST(j->>'$.n' AS CHAR(20)) = 'a'",
         )
         .await;
         assert_eq!(plan.concat().contains("IndexRangeScan"), is_used, "{plan:?}");

@@ -51,7 +51,7 @@ async fn p95(ctx: &mut SessionContext, forms: &[&str]) -> (f64, String) {
             let from = form.replace('#', &number.to_string());
             let at_least_one = |rows: &str| rows.parse::<f64>().unwrap().max(1.0);
             let expected = at_least_one(
-                &ok(ctx, &format!("EXPLAIN SELECT 1 FROM {from}"))
+                &ok(ctx, &format!("EXPLAIN FORMAT = ROW SELECT 1 FROM {from}"))
                     .await
                     .column("estRows")[0],
             );

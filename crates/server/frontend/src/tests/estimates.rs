@@ -51,7 +51,7 @@ async fn fill(s: &mut SessionContext) {
 /// Returns the q-error of a query's row estimate, which is the factor by which the estimate is too large or
 /// too small.
 async fn error_of(s: &mut SessionContext, from: &str) -> f64 {
-    let plan = ok(s, &format!("EXPLAIN SELECT * FROM {from}")).await;
+    let plan = ok(s, &format!("EXPLAIN FORMAT = ROW SELECT * FROM {from}")).await;
     let estimated: f64 = plan.column("estRows")[0].parse().unwrap();
     let real: f64 = rows(s, &format!("SELECT COUNT(*) FROM {from}")).await[0]
         .parse()
@@ -368,7 +368,7 @@ async fn a_large_part_of_a_large_table_is_not_fetched_through_an_index() {
         ("k <= 26 ORDER BY k", true),
         ("k <= 26 FOR UPDATE", true),
     ] {
-        let plan = rows(s, &format!("EXPLAIN SELECT v FROM t WHERE {rest}"))
+        let plan = rows(s, &format!("EXPLAIN FORMAT = ROW SELECT v FROM t WHERE {rest}"))
             .await
             .concat();
         assert_eq!(plan.contains("IndexRangeScan"), uses_index, "{rest}: {plan}");
@@ -407,7 +407,7 @@ async fn rows_that_are_flushed_during_an_estimate_are_counted_once() {
         node.engine.flush_written_rows().await.unwrap();
         gate.send_modify(|gate| gate.holds_region_lookups = false);
     };
-    let (plan, ()) = tokio::join!(rows(s, "EXPLAIN SELECT * FROM t"), flush);
+    let (plan, ()) = tokio::join!(rows(s, "EXPLAIN FORMAT = ROW SELECT * FROM t"), flush);
     assert!(plan[0].contains(&format!("|{ROWS}.00|")), "{plan:?}");
 }
 

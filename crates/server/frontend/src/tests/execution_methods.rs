@@ -135,7 +135,9 @@ async fn runtime_filters_skip_rows_without_a_join_match() {
         let expected = rows(s, &query).await;
         ok(s, "SET ilmenite_vectorized_min_rows = 0").await;
         assert_eq!(rows(s, &query).await, expected, "{from}");
-        let shown = rows(s, &format!("EXPLAIN ANALYZE {query}")).await.join("\n");
+        let shown = rows(s, &format!("EXPLAIN ANALYZE FORMAT = ROW {query}"))
+            .await
+            .join("\n");
         assert_eq!(
             shown.contains("left out by runtime filters"),
             is_filtered,
@@ -183,7 +185,7 @@ async fn index_join_switches_to_a_full_scan_for_many_outer_rows() {
         ok(s, "SET ilmenite_vectorized_min_rows = 0").await;
         for (hint, is_whole) in [("", is_whole), ("/*+ INL_JOIN(r) */", false)] {
             assert_eq!(rows(s, &query(hint)).await, expected, "{hint} {from}");
-            let shown = rows(s, &format!("EXPLAIN ANALYZE {}", query(hint)))
+            let shown = rows(s, &format!("EXPLAIN ANALYZE FORMAT = ROW {}", query(hint)))
                 .await
                 .join("\n");
             assert!(shown.contains("IndexJoin"), "{shown}");
@@ -228,7 +230,7 @@ async fn index_join_uses_small_batches_when_wide_rows_exceed_the_quota() {
 async fn index_join_does_not_scan_a_table_of_wide_rows_for_few_lookups() {
     let node = Node::open().await;
     let s = &mut with_long_rows(&node).await;
-    let query = "EXPLAIN ANALYZE SELECT SUM(r.v) FROM numbers LEFT JOIN notes r ON r.id = n WHERE n < 80";
+    let query = "EXPLAIN ANALYZE FORMAT = ROW SELECT SUM(r.v) FROM numbers LEFT JOIN notes r ON r.id = n WHERE n < 80";
     let shown = rows(s, query).await.join("\n");
     assert!(shown.contains("IndexJoin"), "{shown}");
     assert!(!shown.contains("left out by runtime filters"), "{shown}");

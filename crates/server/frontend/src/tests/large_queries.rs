@@ -153,7 +153,7 @@ async fn in_subquery_larger_than_the_memory_quota_runs_once() {
     for least_rows in [0, 1_000_000] {
         ok(ctx, &format!("SET ilmenite_vectorized_min_rows = {least_rows}")).await;
         assert_eq!(rows(ctx, query).await, ["5000"]);
-        let plan = ok(ctx, &format!("EXPLAIN ANALYZE {query}")).await;
+        let plan = ok(ctx, &format!("EXPLAIN ANALYZE FORMAT = ROW {query}")).await;
         let given = plan.column("actRows");
         let most = given.iter().filter_map(|count| count.parse::<u64>().ok()).max();
         assert_eq!(most, Some(10_000), "{:?}", plan.text());
@@ -168,9 +168,12 @@ async fn explain_analyze_reports_operators_that_spill() {
     numbers(ctx).await;
     for (quota_bytes, expected) in [(1 << 30, ""), (256 << 10, "Sort_1")] {
         ok(ctx, &format!("SET tidb_mem_quota_query = {quota_bytes}")).await;
-        let plan = ok(ctx, "EXPLAIN ANALYZE SELECT n, -n FROM numbers ORDER BY 2")
-            .await
-            .text();
+        let plan = ok(
+            ctx,
+            "EXPLAIN ANALYZE FORMAT = ROW SELECT n, -n FROM numbers ORDER BY 2",
+        )
+        .await
+        .text();
         let spilling = plan.iter().filter(|row| row[5].contains("spilled:"));
         let names: String = spilling.map(|row| row[0].as_str()).collect();
         assert_eq!(names, expected, "{plan:?}");

@@ -353,7 +353,9 @@ async fn with_tables(node: &Node) -> SessionContext {
 
 /// Asserts that the query does not scan a whole table or a large range.
 async fn assert_reads_few(ctx: &mut SessionContext, sql: &str) {
-    let plan = ok(ctx, &format!("EXPLAIN ANALYZE {sql}")).await.text();
+    let plan = ok(ctx, &format!("EXPLAIN ANALYZE FORMAT = ROW {sql}"))
+        .await
+        .text();
     let large = |text: &str| text.parse::<f64>().is_ok_and(|rows| rows > 400.0);
     let is_limited = |row: &[String]| row[6].contains("keep order:true");
     let reads_much =

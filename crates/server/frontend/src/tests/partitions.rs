@@ -119,7 +119,7 @@ async fn row_estimates_exclude_pruned_partitions() {
         ("t WHERE a > 1", "1950.00"),
         ("t WHERE c = 0", "2000.00"),
     ] {
-        let explained = rows(s, &format!("EXPLAIN SELECT * FROM {from}")).await;
+        let explained = rows(s, &format!("EXPLAIN FORMAT = ROW SELECT * FROM {from}")).await;
         let scan = explained.iter().find(|row| row.contains("TableFullScan"));
         let scan = scan.unwrap_or_else(|| panic!("{from}: {explained:?}"));
         assert_eq!(scan.split('|').nth(1), Some(estimate), "{from}");

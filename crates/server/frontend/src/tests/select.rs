@@ -343,7 +343,7 @@ async fn explain_analyze_counts_the_rows_of_each_operator() {
         "SELECT t.id, COUNT(*) FROM t JOIN u FORCE INDEX (PRIMARY) ON u.a = t.id WHERE t.k < 9 GROUP BY t.id";
     for from_rows in [u32::MAX, 0] {
         ok(s, &format!("SET ilmenite_vectorized_min_rows = {from_rows}")).await;
-        let shown = rows(s, &format!("EXPLAIN ANALYZE {query}")).await;
+        let shown = rows(s, &format!("EXPLAIN ANALYZE FORMAT = ROW {query}")).await;
         let counted: Vec<(&str, &str)> = shown
             .iter()
             .map(|row| {
@@ -363,7 +363,7 @@ async fn explain_analyze_counts_the_rows_of_each_operator() {
             "{shown:#?}"
         );
     }
-    let written = rows(s, "EXPLAIN ANALYZE UPDATE t SET k = 0 WHERE k = 1").await;
+    let written = rows(s, "EXPLAIN ANALYZE FORMAT = ROW UPDATE t SET k = 0 WHERE k = 1").await;
     assert!(written[0].starts_with("Update_1|N/A|2|"), "{written:#?}");
     assert_eq!(rows(s, "SELECT COUNT(*) FROM t WHERE k = 0").await, ["2"]);
 }

@@ -17,7 +17,7 @@ const QUERY: &str = "'[0.3, -0.2, 0.5]'";
 /// Asserts that a query uses a trained index, and that it returns the exact result.
 async fn assert_nearest(a: &mut SessionContext, rest: &str) {
     let sql = format!("SELECT id FROM t {}", rest.replace('?', QUERY));
-    let explained = rows(a, &format!("EXPLAIN {sql}")).await.concat();
+    let explained = rows(a, &format!("EXPLAIN FORMAT = ROW {sql}")).await.concat();
     assert!(
         explained.contains("VectorSearch") && explained.contains("trained for"),
         "{sql}: {explained}"
@@ -79,7 +79,9 @@ async fn searches_agree_with_exact_ones_and_see_their_own_writes() {
         let search = format!("SELECT id FROM t ORDER BY VEC_L2_DISTANCE(v, {QUERY}) LIMIT 5");
         for (target, scans_all) in [(1.0, true), (0.95, false)] {
             ok(a, &format!("SET ilmenite_vector_target_recall = {target}")).await;
-            let analyzed = rows(a, &format!("EXPLAIN ANALYZE {search}")).await.concat();
+            let analyzed = rows(a, &format!("EXPLAIN ANALYZE FORMAT = ROW {search}"))
+                .await
+                .concat();
             assert_eq!(analyzed.contains("|1337|"), scans_all, "{analyzed}");
         }
         assert!(

@@ -76,7 +76,7 @@ impl RecordedStatements {
                 else {
                     continue;
                 };
-                let is_visible = ctx.only_of().is_none_or(|user| user == key.user);
+                let is_visible = ctx.only_account().is_none_or(|account| account == key.account);
                 let all = merged
                     .entry((key.database.clone(), key.digest, is_visible))
                     .or_insert(RecordedStatement {
