@@ -199,8 +199,7 @@ async fn moments(count: u64, seed: u64) {
             copy.restart().await;
             prefix(&mut copy.connect().await, "test").await
         };
-        // After a crash, the store's timestamps can briefly run up to one second ahead of the wall clock.
-        let least = history.iter().rfind(|done| done.answered_ms + 1000 <= until_ms);
+        let least = history.iter().rfind(|done| done.answered_ms <= until_ms);
         let first_not = history.iter().find(|done| done.sent_ms > until_ms);
         println!(
             "round {round}: {restored} transactions, where {} was drawn",

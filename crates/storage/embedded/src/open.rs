@@ -49,6 +49,7 @@ const FJALL_WORKERS: (u64, u64) = (6, 16);
 /// Implements `EmbeddedStore::open`.
 pub(crate) fn open(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Arc<Core>> {
     let mut core = load(path, options, clock).map_err(with_remedies)?;
+    core.oracle.wait_for_clock();
     core.log = log::open(&core.keyspaces, core.options.log)?.map(Arc::new);
     if core.options.two_phase {
         staged::pending::abandon_all(&core)?;

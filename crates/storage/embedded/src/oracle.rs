@@ -87,6 +87,16 @@ impl Oracle {
         }
     }
 
+    /// Blocks until the clock has reached the bound from which a crash made the oracle resume. Otherwise commits
+    /// would get later times than they happened at, and a restore to a time would miss them. It does not wait for a
+    /// clock that was set back further than the bound can be ahead.
+    pub(crate) fn wait_for_clock(&self) {
+        let ahead = Duration::from_millis(self.last().millis().saturating_sub((self.clock)()));
+        if ahead <= BOUND_AHEAD {
+            std::thread::sleep(ahead);
+        }
+    }
+
     /// Returns a timestamp for reading, which need not be unique. See `Store::timestamp`.
     pub(crate) fn timestamp(&self) -> Result<Timestamp> {
         let mut state = self.state.lock();

@@ -185,3 +185,14 @@ async fn batched_requests_match_single_key_requests() {
     assert!(matches!(refused, Err(Error::KeyExists { key }) if key == b"pA1024"));
     commit(rows(2000)).await.unwrap();
 }
+
+#[tokio::test]
+async fn timestamps_are_not_ahead_of_the_clock_after_a_crash() {
+    let dir = tempfile::tempdir().unwrap();
+    let (s, crashed) = (open(&dir), dir.path().join("crashed"));
+    write(&s, &[("a", Some("1"))]).await;
+    super::faults::copy(&s.core.path, &crashed);
+    let s = EmbeddedStore::open(crashed, test_options()).unwrap();
+    let committed = write(&s, &[("a", Some("2"))]).await;
+    assert!(committed.millis() <= ilmenite_base::clock::wall_ms());
+}

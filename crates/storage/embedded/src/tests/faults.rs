@@ -148,16 +148,34 @@ fn files(folder: &Path, out: &mut Vec<PathBuf>) {
     }
 }
 
-fn copy(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).unwrap();
-    for entry in std::fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
-        if entry.file_type().unwrap().is_dir() {
-            copy(&entry.path(), &to.join(entry.file_name()));
+/// Copies a data directory. If its store is open, the copy is what a crash would leave.
+pub(super) fn copy(from: &Path, to: &Path) {
+    let list = || {
+        let mut all = Vec::new();
+        files(from, &mut all);
+        all
+    };
+    wait_until("no file is added or removed during the copy", || {
+        let before = list();
+        let is_whole = try_copy(from, to).is_ok() && list() == before;
+        if !is_whole {
+            std::fs::remove_dir_all(to).unwrap();
+        }
+        is_whole
+    });
+}
+
+fn try_copy(from: &Path, to: &Path) -> std::io::Result<()> {
+    std::fs::create_dir_all(to)?;
+    for entry in std::fs::read_dir(from)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            try_copy(&entry.path(), &to.join(entry.file_name()))?;
         } else {
-            std::fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
+            std::fs::copy(entry.path(), to.join(entry.file_name()))?;
         }
     }
+    Ok(())
 }
 
 /// Each file in turn is removed, emptied, truncated or overwritten. The store must either report corruption,
