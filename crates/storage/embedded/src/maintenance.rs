@@ -9,8 +9,10 @@ use crate::damage;
 use crate::dead_spans::discovery;
 use crate::disk_space::{self, WritePurpose};
 use crate::log::{self, LogRecordBuilder};
+use crate::meta;
 use crate::staged;
 use crate::twophase;
+use ilmenite_fjall_internals::journal_witness::Witnesses;
 use ilmenite_store::{Result, Timestamp};
 
 /// The interval at which the watermark file, which records the newest synced commit batch, is updated while
@@ -54,16 +56,42 @@ pub(crate) fn run(core: &Core) {
     }
 }
 
-/// Runs the thread that records dead spans and saves the cleanup ledger. Both must continue during a long
-/// garbage collection round.
+/// Runs the thread that records dead spans, and saves the cleanup ledger and the journals' witnesses. These must
+/// continue during a long garbage collection round.
 pub(crate) fn track_deletions(core: &Core) {
-    let mut saved = Instant::now();
+    let (mut saved, mut witnesses) = (Instant::now(), Witnesses::default());
     while !core.shutdown.sleep(HINT_INTERVAL) {
         discovery::follow_hints(&core.keyspaces, &core.shutdown);
+        // The loss of the only journal needs no witness to be noticed.
+        if core.keyspaces.db.journal_count() > 1 {
+            save_witnesses(core, &mut witnesses);
+        }
         if saved.elapsed() >= LEDGER_INTERVAL {
             cleanup_ledger::save(core);
             saved = Instant::now();
         }
+    }
+}
+
+/// Stores the evidence from which the next start can tell that a journal is missing, if it has changed.
+pub(crate) fn save_witnesses(core: &Core, witnesses: &mut Witnesses) {
+    let keyspaces = &core.keyspaces;
+    let row = witnesses.update(&keyspaces.of_engine());
+    let save = || -> Result<()> {
+        let map_err = |e| keyspaces.map_error(e);
+        let stored = keyspaces.meta.get(meta::JOURNAL_WITNESSES).map_err(map_err)?;
+        if stored.as_deref().unwrap_or_default() == row {
+            return Ok(());
+        }
+        core.check_space(WritePurpose::Upkeep)?;
+        keyspaces.check_writable(&keyspaces.meta, &[])?;
+        keyspaces
+            .meta
+            .insert(meta::JOURNAL_WITNESSES, &row[..])
+            .map_err(map_err)
+    };
+    if let Err(error) = save() {
+        tracing::debug!(%error, "cannot record which journals are needed");
     }
 }
 

@@ -1,6 +1,7 @@
 //! The keys of the store's unversioned metadata rows in the meta keyspace.
 
 use ilmenite_fjall_internals::journal::BatchMark;
+use ilmenite_fjall_internals::journal_witness;
 
 /// The directory's `Format` version, which covers keys, MVCC versions and metadata rows.
 pub(crate) const FORMAT: &[u8] = b"format";
@@ -17,6 +18,8 @@ pub(crate) const SERVER: &[u8] = b"server/";
 /// The number of the newest commit batch, and of the newest batch that was synced when it was written. See
 /// `BatchMark`.
 pub(crate) const BATCH: &[u8] = BatchMark::KEY;
+/// The oldest writes that are only in the journals. See `journal_witness`.
+pub(crate) const JOURNAL_WITNESSES: &[u8] = journal_witness::KEY;
 /// The prefix of the rows that register existing keyspaces. See `Keyspaces::open`. A row has the big-endian id
 /// of its keyspace for a salvage, unless a release before 0.3.0 wrote it.
 pub(crate) const REGISTERED: &[u8] = b"keyspace/";

@@ -292,6 +292,7 @@ pub(crate) fn close(core: &Core) -> Result<()> {
     }
     core.keyspaces.health.check()?;
     cleanup_ledger::save(core);
+    maintenance::save_witnesses(core, &mut Default::default());
     // Persist the last allocated timestamp, so that the next startup resumes from it and not from the stored
     // upper bound, which is set ahead of the clock.
     let last = core.oracle.last();

@@ -74,8 +74,11 @@ fn user_key(prefix: &[u8], entry: &[u8]) -> Option<Vec<u8>> {
 pub fn salvage(from: &Path, to: &Path, options: &EmbeddedOptions) -> Result<Vec<Loss>> {
     check_directories(from, to)?;
     let _lock = watermark::lock_read_only(from)?;
-    let journal = Journal::read(from)?;
+    let mut journal = Journal::read(from)?;
     let inventory = Inventory::read(from, &journal)?;
+    if let Some(witnesses) = inventory.rows.get(meta::JOURNAL_WITNESSES) {
+        journal.mark_gap(from, witnesses)?;
+    }
     let mut losses = commits::find_gaps(from, &journal, &inventory);
     let unreadable = inventory.unreadable.iter().cloned();
     losses.extend(unreadable.map(|file| Loss::Metadata { file }));

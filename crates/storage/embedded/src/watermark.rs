@@ -272,7 +272,7 @@ pub(crate) fn before_open(path: &Path) -> Result<LockedDirectory> {
             ));
         }
     }
-    let tail = journal::check(path, watermark, salvage::flushed_batch(path, META_NAME)?)?;
+    let tail = journal::check(path, watermark, salvage::flushed_metadata(path, META_NAME)?)?;
     // Without its keyspace list, fjall would treat all keyspaces as orphans and delete them.
     let manifest = layout::keyspace_list(path).join(layout::CURRENT);
     if !manifest.metadata().is_ok_and(|m| m.len() > 0) {

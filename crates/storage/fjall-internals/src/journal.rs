@@ -14,7 +14,9 @@ use std::path::{Path, PathBuf};
 
 use xxhash_rust::xxh3::Xxh3;
 
+use super::journal_witness::{self, JournalStart};
 use super::layout;
+use super::salvage::FlushedMetadata;
 use crate::map_io;
 use ilmenite_base::disk;
 use ilmenite_store::{Error, Result};
@@ -55,6 +57,8 @@ pub(super) struct Batch {
     /// The batch's sequence number, which its checksum does not cover.
     pub seqno: u64,
     pub mark: Option<BatchMark>,
+    /// The value of the row `journal_witness::KEY`, if the batch writes it.
+    witnesses: Option<Vec<u8>>,
 }
 
 /// One write of a batch.
@@ -96,7 +100,7 @@ pub(super) fn parse_with<'b>(bytes: &'b [u8], mut visit: impl FnMut(Item<'b>)) -
     let items = take_u32(&mut rest)?;
     let seqno = take_u64(&mut rest)?;
     let mut checksum = Xxh3::new();
-    let mut mark = None;
+    let (mut mark, mut witnesses) = (None, None);
     for _ in 0..items {
         let item = rest;
         match take(&mut rest, 1)? {
@@ -110,6 +114,8 @@ pub(super) fn parse_with<'b>(bytes: &'b [u8], mut visit: impl FnMut(Item<'b>)) -
                 let value = take(&mut rest, value_len)?;
                 if key == BatchMark::KEY {
                     mark = BatchMark::decode(value);
+                } else if key == journal_witness::KEY {
+                    witnesses = Some(value.to_vec());
                 }
                 visit(Item {
                     keyspace,
@@ -134,6 +140,7 @@ pub(super) fn parse_with<'b>(bytes: &'b [u8], mut visit: impl FnMut(Item<'b>)) -
         len: bytes.len() - rest.len(),
         seqno,
         mark,
+        witnesses,
     })
 }
 
@@ -156,6 +163,10 @@ fn find_marks(bytes: &[u8]) -> Vec<BatchMark> {
 
 /// Returns the paths of the journal files, oldest first.
 pub(super) fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
+    Ok(by_number(path)?.into_values().collect())
+}
+
+pub(super) fn by_number(path: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
     let mut journals = BTreeMap::<u64, PathBuf>::new();
     for entry in fs::read_dir(path)? {
         let file = entry?.path();
@@ -167,7 +178,7 @@ pub(super) fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
             journals.insert(number, file);
         }
     }
-    Ok(journals.into_values().collect())
+    Ok(journals)
 }
 
 /// Returns the number of keyspaces that have entries in sealed journals, which are all journals except the
@@ -254,12 +265,14 @@ impl UnsyncedTail {
 }
 
 /// Checks all journals in `path` for corruption and missing batches, and changes nothing. `watermark` is the
-/// number of a batch that is known to be synced. `flushed` is the number of the newest batch whose mark is in an
-/// SST, if that is readable. fjall deletes a journal only after its marks are flushed.
-pub fn check(path: &Path, watermark: u64, flushed: Option<u64>) -> Result<UnsyncedTail> {
-    let journals = list(path).map_err(|e| map_io(path, &e))?;
+/// number of a batch that is known to be synced. `flushed` has the metadata that is in SSTs, if those are
+/// readable. fjall deletes a journal only after its marks are flushed.
+pub fn check(path: &Path, watermark: u64, flushed: Option<FlushedMetadata>) -> Result<UnsyncedTail> {
+    let journals = by_number(path).map_err(|e| map_io(path, &e))?;
+    let (mut starts, last_number) = (Vec::new(), journals.keys().last().copied().unwrap_or(0));
+    let (flushed, mut witnesses) = flushed.map(|flushed| (flushed.batch, flushed.witnesses)).unzip();
     let (mut newest, mut tail): (Option<u64>, Option<UnsyncedTail>) = (None, None);
-    for file in journals {
+    for (number, file) in journals {
         if let Some(sealed) = tail.take().filter(|tail| tail.is_torn) {
             let at = sealed.start + sealed.batches.len() as u64;
             let detail = format!(
@@ -270,7 +283,12 @@ pub fn check(path: &Path, watermark: u64, flushed: Option<u64>) -> Result<Unsync
         let bytes = fs::read(&file).map_err(|e| map_io(&file, &e))?;
         let (mut at, mut synced_end) = (0, 0);
         while let Some(batch) = parse(&bytes[at..]) {
+            if at == 0 {
+                let seqno = batch.seqno;
+                starts.push(JournalStart { number, seqno });
+            }
             at += batch.len;
+            witnesses = batch.witnesses.or(witnesses);
             if let Some((mark, flushed)) = batch.mark.zip(flushed)
                 && let found = flushed.max(newest.unwrap_or(0))
                 && mark.synced > found
@@ -311,6 +329,11 @@ pub fn check(path: &Path, watermark: u64, flushed: Option<u64>) -> Result<Unsync
         });
     }
     let tail = tail.ok_or_else(|| damaged(path, "the data directory has no journal file (*.jnl)".into()))?;
+    let witnesses = witnesses.unwrap_or_default();
+    if let Some((file, _)) = journal_witness::find_gap(path, &witnesses, &starts, last_number)? {
+        let detail = "writes that are in no SST are missing; the previous journal was removed or truncated";
+        return Err(damaged(&file, detail.into()));
+    }
     // If no batch in the journals has a batch number, all commit batches were flushed to SSTs. The newest
     // batch number is then read from the meta keyspace and checked after fjall has opened.
     match newest {

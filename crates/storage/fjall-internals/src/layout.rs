@@ -34,6 +34,10 @@ pub fn is_journal(file_name: &str) -> bool {
         .is_some_and(|(_, extension)| extension == JOURNAL_EXTENSION)
 }
 
+pub(super) fn journal(store: &Path, number: u64) -> PathBuf {
+    store.join(format!("{number}.{JOURNAL_EXTENSION}"))
+}
+
 /// Returns the directory of the LSM tree in which fjall lists its keyspaces.
 pub fn keyspace_list(store: &Path) -> PathBuf {
     store.join(KEYSPACES).join("0")

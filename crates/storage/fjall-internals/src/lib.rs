@@ -13,6 +13,8 @@
 //! - `journal`: the encoding and checksum of a batch. Recovery truncates a journal at its first unreadable
 //!   batch, and replaying a batch twice is harmless. A journal is deleted only after all its entries are
 //!   flushed. See fjall's `journal/`.
+//! - `journal_witness`: journals are numbered consecutively and deleted in that order, and a flush creates a new
+//!   manifest. See fjall's `journal/manager.rs` and lsm-tree's `version/`.
 //! - `preallocate`: a new journal is a sparse file that is written from its start. A flush starts the next
 //!   journal once 64,000,000 bytes are written. See fjall's `journal/writer.rs` and `worker_pool.rs`.
 //! - `keyspace_list`: the list of keyspaces is an uncompressed LSM tree, whose old versions fjall never reads
@@ -60,6 +62,7 @@ pub mod entry_key;
 pub mod hidden_api;
 mod io_error;
 pub mod journal;
+pub mod journal_witness;
 pub mod keyspace_list;
 pub mod layout;
 pub mod merges;

@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::journal::BatchMark;
 use crate::keyspace_list::{self, ListedSst};
-use crate::{layout, map_io};
+use crate::{journal_witness, layout, map_io};
 use ilmenite_store::{Error, Result};
 pub use journal::{Journal, JournalBatch, JournalWrite};
 use run::RunReader;
@@ -99,21 +99,30 @@ pub fn keyspace_names(store: &Path) -> Result<(BTreeMap<u64, String>, bool)> {
     Ok((names, unreadable.is_empty()))
 }
 
-/// Returns the number of the newest commit batch in the SSTs of the named keyspace, which is 0 if they have
-/// none. Returns `None` if they are not all readable.
-pub fn flushed_batch(store: &Path, name: &str) -> Result<Option<u64>> {
+/// The rows about the journals that are in the SSTs of the store's metadata.
+#[derive(Default)]
+pub struct FlushedMetadata {
+    /// The number of the newest commit batch, or 0 if there is none.
+    pub batch: u64,
+    pub(crate) witnesses: Vec<u8>,
+}
+
+/// Reads those rows from the named keyspace. Returns `None` if its SSTs are not all readable.
+pub fn flushed_metadata(store: &Path, name: &str) -> Result<Option<FlushedMetadata>> {
     let (names, _) = keyspace_names(store)?;
     let Some((id, _)) = names.into_iter().rfind(|(_, found)| found == name) else {
         return Ok(None);
     };
-    let mut number = 0;
+    let mut flushed = FlushedMetadata::default();
     let unreadable = read_keyspace(store, id, &Journal::default(), |entry| {
         if entry.key == BatchMark::KEY {
-            number = BatchMark::decode(&entry.value).map_or(0, |mark| mark.number);
+            flushed.batch = BatchMark::decode(&entry.value).map_or(0, |mark| mark.number);
+        } else if entry.key == journal_witness::KEY {
+            flushed.witnesses = entry.value.to_vec();
         }
         Ok(())
     })?;
-    Ok(unreadable.is_empty().then_some(number))
+    Ok(unreadable.is_empty().then_some(flushed))
 }
 
 /// Returns the runs of the current manifest, after verifying its checksum.

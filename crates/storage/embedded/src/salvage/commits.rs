@@ -47,7 +47,7 @@ pub(super) fn find_gaps(store: &Path, journal: &Journal, inventory: &Inventory) 
         .max(latest)
         .is_none_or(|highest| newest.unwrap_or(0) < highest)
         || (journal.damaged_end.is_some() && !is_up_to_date);
-    if is_end_lost || !journal.has_files {
+    if is_end_lost || !journal.has_end {
         damaged = damaged.or(journal.damaged_end.as_deref()).or(Some(store));
     }
     gaps.extend(damaged.map(|file| Loss::Commits {

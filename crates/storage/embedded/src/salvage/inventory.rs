@@ -8,7 +8,7 @@ use fjall::Slice;
 use crate::keyspaces::{DEFAULT_NAME, META_NAME, SHARED_NAME, prefix_of};
 use crate::{directory_format, meta};
 use ilmenite_fjall_internals::salvage::{
-    Journal, flushed_batch, keyspace_ids, keyspace_names, read_keyspace,
+    Journal, flushed_metadata, keyspace_ids, keyspace_names, read_keyspace,
 };
 use ilmenite_store::Result;
 
@@ -71,7 +71,7 @@ impl Inventory {
             rows,
             registered: registered.collect(),
             slots,
-            flushed_batch: flushed_batch(store, META_NAME)?,
+            flushed_batch: flushed_metadata(store, META_NAME)?.map(|flushed| flushed.batch),
             unreadable,
         })
     }

@@ -262,7 +262,64 @@ async fn salvage_reports_a_damaged_end_that_no_watermark_covers() {
 }
 
 #[tokio::test]
+async fn salvage_reports_an_emptied_journal_that_both_watermarks_precede() {
+    let dir = tempfile::tempdir().unwrap();
+    let from = dir.path().join("db");
+    drop(open_with(&dir, options()));
+    let mut outdated = contents(&from);
+    outdated.retain(|file, _| file.ends_with("WATERMARK"));
+    let history = fill(&dir, &mut StdRng::seed_from_u64(1)).await;
+    for name in ["WATERMARK", "WATERMARK.latest"] {
+        std::fs::write(from.join(name), outdated.values().next().unwrap()).unwrap();
+    }
+    for zeros in [0, 4096] {
+        std::fs::write(journal_of(&from), vec![0; zeros]).unwrap();
+        assert!(salvage_and_check(&from, &history, "emptied").await.1 > 0);
+    }
+}
+
+#[tokio::test]
 async fn missing_sealed_journal_is_refused_and_reported() {
+    assert_missing_journal_is_noticed(false).await;
+}
+
+#[tokio::test]
+async fn missing_sealed_journal_is_noticed_although_the_metadata_was_flushed() {
+    assert_missing_journal_is_noticed(true).await;
+}
+
+/// A running store records its witnesses, so that they do not depend on a clean shutdown.
+#[tokio::test]
+async fn missing_sealed_journal_is_noticed_after_a_crash() {
+    let dir = tempfile::tempdir().unwrap();
+    let (from, crashed) = (dir.path().join("db"), dir.path().join("crashed"));
+    let options = EmbeddedOptions {
+        memtable_bytes: 64 << 20,
+        ..options()
+    };
+    let s = open_with(&dir, options.clone());
+    write(&s, &[("pA1", Some("only in the first journal"))]).await;
+    let (keyspaces, value) = (&s.core.keyspaces, noise(1 << 20));
+    for row in 0..64 {
+        write(&s, &[(&format!("pB{row:02}"), Some(&value))]).await;
+    }
+    fjall_control::flush_and_wait(&keyspaces.lookup(b"pB").unwrap().inner);
+    fjall_control::flush_and_wait(&keyspaces.meta);
+    wait_until("the witnesses are stored", || {
+        keyspaces
+            .meta
+            .contains_key(crate::meta::JOURNAL_WITNESSES)
+            .unwrap()
+    });
+    write(&s, &[("pB99", Some("later"))]).await;
+    keyspaces.db.persist(fjall::PersistMode::SyncAll).unwrap();
+    super::faults::copy(&from, &crashed);
+    std::fs::remove_file(journal_of(&crashed)).unwrap();
+    let refusal = EmbeddedStore::open(&crashed, options).err().unwrap().to_string();
+    assert!(refusal.contains("the previous journal was removed"), "{refusal}");
+}
+
+async fn assert_missing_journal_is_noticed(flushes_metadata: bool) {
     let (dir, mut history) = (tempfile::tempdir().unwrap(), History::new());
     let (from, mut ends) = (dir.path().join("db"), Vec::new());
     let s = open_with(&dir, options());
@@ -273,6 +330,9 @@ async fn missing_sealed_journal_is_refused_and_reported() {
         );
         let start = &std::fs::read(journal_of(&from)).unwrap()[..1 << 20];
         ends.push(start.iter().rposition(|byte| *byte != 0).unwrap() + 1);
+    }
+    if flushes_metadata {
+        fjall_control::flush_and_wait(&s.core.keyspaces.meta);
     }
     s.close().await.unwrap();
     drop(s);

@@ -9,6 +9,7 @@ use lsm_tree::{InternalValue, SeqNo, Slice, ValueType};
 
 use super::lost_as_none;
 use crate::journal::{self, BatchMark, Item};
+use crate::journal_witness::{self, JournalStart};
 use crate::map_io;
 use ilmenite_store::Result;
 
@@ -36,8 +37,10 @@ pub struct Journal {
     pub batches: Vec<JournalBatch>,
     /// The journal that is unreadable after the last batch.
     pub damaged_end: Option<PathBuf>,
-    /// Whether the directory has a journal at all.
-    pub has_files: bool,
+    /// Whether the directory has a journal, and its newest journal has a batch.
+    pub has_end: bool,
+    starts: Vec<JournalStart>,
+    newest_number: u64,
     /// The positions of the writes, as batch and write, by keyspace id.
     positions: BTreeMap<u64, Vec<(usize, usize)>>,
 }
@@ -45,9 +48,8 @@ pub struct Journal {
 impl Journal {
     pub fn read(store: &Path) -> Result<Journal> {
         let mut all = Journal::default();
-        for file in journal::list(store).map_err(|e| map_io(store, &e))? {
+        for (number, file) in journal::by_number(store).map_err(|e| map_io(store, &e))? {
             let bytes = read_pages(&file).map_err(|e| map_io(&file, &e))?;
-            all.has_files = true;
             let mut end = 0;
             for (start, batch) in journal::find_batches(&bytes) {
                 let mut writes = Vec::new();
@@ -55,17 +57,34 @@ impl Journal {
                 let Some(writes) = writes.into_iter().collect() else {
                     continue;
                 };
+                if end == 0 {
+                    let seqno = batch.seqno;
+                    all.starts.push(JournalStart { number, seqno });
+                }
                 if start != end {
                     all.damaged_end = Some(file.clone());
                 }
                 all.push(writes, batch.mark, batch.seqno);
                 end = start + batch.len;
             }
+            (all.newest_number, all.has_end) = (number, end > 0);
             if bytes.is_empty() || bytes[end..].iter().any(|byte| *byte != 0) {
                 all.damaged_end = Some(file);
             }
         }
         Ok(all)
+    }
+
+    /// Marks the position of a missing journal as damaged, if the metadata row `witnesses` shows that there is one.
+    pub fn mark_gap(&mut self, store: &Path, witnesses: &[u8]) -> Result<()> {
+        if let Some((_, seqno)) =
+            journal_witness::find_gap(store, witnesses, &self.starts, self.newest_number)?
+        {
+            let next = self.batches.iter_mut().find(|batch| batch.seqno >= seqno);
+            let damage = next.map_or(&mut self.damaged_end, |batch| &mut batch.after_damage);
+            damage.get_or_insert_with(|| store.to_owned());
+        }
+        Ok(())
     }
 
     fn push(&mut self, writes: Vec<JournalWrite>, mark: Option<BatchMark>, seqno: SeqNo) {
