@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 use crate::copy::{checkpoint_of, cursor_of, one_timestamp, outputs, parse};
 use crate::error::{Error, Result};
 use crate::export_files::{
-    ExportFileSetWriter, ExportLayout, ExportedFile, delete_files, file_stem, write_sums,
+    ExportFileSetWriter, ExportLayout, ExportedFile, delete_files, disappeared, file_stem, write_sums,
 };
 use crate::jobs::{Backups, CheckpointTimer, SubtaskThrottle, failed};
 use crate::scope::{BackupScope, overlap};
@@ -261,7 +261,7 @@ impl ExportKind {
         files.finish(part.number == 0).await
     }
 
-    async fn write_sums(&self, context: &SubtaskContext) -> Result<ExportTotals> {
+    async fn write_sums(&self, context: &SubtaskContext, spec: &ExportSpec) -> Result<ExportTotals> {
         let mut files: Vec<ExportedFile> = outputs(context, WRITE_STEP).await?;
         let (storage, cancel) = (self.0.storage(context.task.id).await?, &context.cancel);
         let there = storage.list("", cancel).await?.into_iter();
@@ -273,6 +273,12 @@ impl ExportKind {
             files.push(ExportedFile::of(object.path, 0, &text));
         }
         files.sort_by(|a, b| a.name.cmp(&b.name));
+        // The session wrote the definitions, and the task knows only the name of each database's first one.
+        for name in spec.stems.iter().map(|stem| format!("{stem}-schema-create.sql")) {
+            files
+                .binary_search_by(|file| file.name.cmp(&name))
+                .map_err(|_| disappeared(&name))?;
+        }
         write_sums(&storage, &files, cancel).await?;
         Ok(ExportTotals::of(&files))
     }
@@ -361,7 +367,7 @@ impl TaskKind for ExportKind {
                 .write(&context, &spec, &parse(part)?)
                 .await
                 .map(|files| json!(files)),
-            _ => self.write_sums(&context).await.map(|all| json!(all)),
+            _ => self.write_sums(&context, &spec).await.map(|all| json!(all)),
         };
         done.map_err(failed)
     }

@@ -1,6 +1,8 @@
 //! Writes rows to size-limited files in an object store, using the file naming scheme of Dumpling and
 //! mydumper.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use ilmenite_base::off_the_runtime;
 use ilmenite_formats::{Compression, FileFormat, FileSchema, FileWriter};
@@ -138,18 +140,29 @@ impl<'a> ExportFileSetWriter<'a> {
     }
 }
 
-/// Writes the checksum file, which marks the export as complete.
+/// Writes the checksum file, which marks the export as complete. Fails if one of the files has disappeared.
 pub async fn write_sums(
     storage: &ObjectStorage,
     files: &[ExportedFile],
     cancel: &CancellationToken,
 ) -> Result<()> {
+    let listed = storage.list("", cancel).await?;
+    let listed = BTreeSet::from_iter(listed.iter().map(|object| &object.path));
+    if let Some(file) = files.iter().find(|file| !listed.contains(&file.name)) {
+        return Err(disappeared(&file.name));
+    }
     let lines = files
         .iter()
         .map(|file| format!("{}  {}\n", file.sha256, file.name));
     Ok(storage
         .put(SUMS, Bytes::from(lines.collect::<String>()), cancel)
         .await?)
+}
+
+pub(crate) fn disappeared(name: &str) -> Error {
+    Error::Refused(format!(
+        "'{name}' has disappeared from the destination; check that its file system is mounted, and export again"
+    ))
 }
 
 /// Deletes the files of a failed export: the checksum file, and every file whose name starts with one of

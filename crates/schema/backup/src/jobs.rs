@@ -183,7 +183,7 @@ impl Backups {
     pub async fn submit(self: &Arc<Self>, tasks: &Arc<Tasks>, request: BackupJobRequest) -> Result<TaskId> {
         self.forget_old(tasks).await?;
         let name = rng::hex_id();
-        let place = ObjectStorage::from_uri(&request.uri)?.redacted_uri().to_owned();
+        let place = ObjectStorage::reopen(&request.uri)?.redacted_uri().to_owned();
         let (mut pinned_node, mut awaited) = (None, None);
         let (kind, meta) = match request.work {
             BackupOperation::Backup(spec) => {
@@ -407,15 +407,16 @@ impl Backups {
             )
         };
         let uri = self.job(task).await?.uri.ok_or_else(gone)?;
-        Ok(ObjectStorage::from_uri(&uri)?)
+        Ok(ObjectStorage::reopen(&uri)?)
     }
 
     /// Opens the job's object storage for cleanup, even if the job was cancelled. Returns `None` if an
-    /// earlier cleanup already erased the URI.
+    /// earlier cleanup already erased the URI, or if the directory has vanished.
     pub(crate) async fn storage_to_clear(&self, task: TaskId) -> Result<Option<ObjectStorage>> {
         let job = rows::read::<BackupJobRecord>(self.store(), job_key(task)).await?;
         let uri = job.and_then(|job| job.value.uri);
-        Ok(uri.map(|uri| ObjectStorage::from_uri(&uri)).transpose()?)
+        let storage = uri.map(|uri| ObjectStorage::reopen(&uri)).transpose()?;
+        Ok(storage.filter(|storage| !storage.is_missing()))
     }
 
     /// Returns the memory budget of one subtask slot, in bytes.

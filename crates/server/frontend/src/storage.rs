@@ -3,11 +3,13 @@
 use std::path::Path;
 
 use ilmenite_alter::{DdlError, JobId};
+use ilmenite_backup::log_archive::ArchiveState;
 use ilmenite_error::{Error, Result};
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_objstore::uri::{Scheme, StorageUri};
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
+use ilmenite_session::backup_error::archive_error;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StorageAccess {
@@ -32,13 +34,25 @@ pub(crate) async fn open_storage(
             return Err(refused(why));
         }
     }
-    let storage = ObjectStorage::from_uri(uri).map_err(|e| refused(e.to_string()))?;
+    let storage = match purpose == StorageAccess::Read || is_log_archive(ctx, &parsed).await? {
+        true => ObjectStorage::open(&parsed),
+        false => ObjectStorage::from_uri(uri),
+    };
+    let storage = storage.map_err(|e| refused(e.to_string()))?;
     if purpose == StorageAccess::ReadAndWrite {
         let probed = storage.probe(&ctx.statement.cancel).await;
         ctx.statement.check()?;
         probed.map_err(|e| refused(storage.scrub(&e.to_string())))?;
     }
     Ok(storage)
+}
+
+/// Returns whether the binary log is being archived to `uri`, whose directory must then not be created again.
+async fn is_log_archive(ctx: &SessionContext, uri: &StorageUri) -> Result<bool> {
+    let state = ArchiveState::read(&ctx.engine.store)
+        .await
+        .map_err(archive_error)?;
+    Ok(state.is_some_and(|state| state.value.check_destination(uri.redacted()).is_ok()))
 }
 
 /// Executes `ADMIN ALTER DDL JOBS id SOURCE_URI = uri`.

@@ -48,7 +48,6 @@ impl ImportLocation {
     pub(crate) fn open(uri: &str) -> Result<ImportLocation> {
         let (directory, pattern) = split(uri)?;
         if directory.scheme == Scheme::File && !Path::new(&directory.prefix).is_dir() {
-            // Check first, because opening the directory as object storage would create it.
             return Err(cannot_read(format!(
                 "directory {} does not exist",
                 directory.prefix

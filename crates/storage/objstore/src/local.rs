@@ -3,14 +3,17 @@
 //! Writes are atomic: an object is written under a temporary name, synced and renamed. Scratch directories
 //! skip the sync, because they need not survive a reboot. Unlike the local backend of `object_store`, this
 //! one lists unfinished uploads, so that cleanup after a crash can find them.
+//!
+//! A request fails if the directory has vanished, and never creates it again. The directory may be on a file
+//! system that was unmounted, in which case objects would otherwise go to the disk below the mount point.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use ilmenite_base::{background, disk, rng};
@@ -28,17 +31,101 @@ const PIECE_BYTES: usize = 256 << 10;
 #[derive(Debug, Clone)]
 pub(crate) struct LocalBackend {
     root: PathBuf,
+    /// Whether the objects must survive a machine crash. Otherwise this is a scratch directory.
     sync: bool,
+    /// See `ObjectStorage::require_subdirectory`.
+    required: Arc<OnceLock<PathBuf>>,
+}
+
+pub(crate) fn create_root(root: &Path) -> BackendResult<()> {
+    fs::create_dir_all(root).map_err(|error| failed("create directory", root, &error))
 }
 
 impl LocalBackend {
-    /// Opens the directory, creating it if necessary. With `sync`, written objects survive a machine crash.
+    /// Opens the directory, which need not exist yet. With `sync`, written objects survive a machine crash.
     pub(crate) fn open(root: &Path, sync: bool) -> BackendResult<LocalBackend> {
-        fs::create_dir_all(root).map_err(|error| failed("create directory", root, &error))?;
-        let root = root
-            .canonicalize()
-            .map_err(|error| failed("open directory", root, &error))?;
-        Ok(LocalBackend { root, sync })
+        let root = match root.canonicalize() {
+            Err(error) if error.kind() == ErrorKind::NotFound => root.to_owned(),
+            real => real.map_err(|error| failed("open directory", root, &error))?,
+        };
+        Ok(LocalBackend {
+            root,
+            sync,
+            required: Arc::default(),
+        })
+    }
+
+    pub(crate) fn require_subdirectory(&self, name: &str) {
+        self.required.get_or_init(|| self.root.join(name));
+    }
+
+    /// Returns the directory that requests need, and never create. A scratch directory has none.
+    fn required_directory(&self) -> Option<&Path> {
+        self.sync
+            .then(|| self.required.get().unwrap_or(&self.root).as_path())
+    }
+
+    pub(crate) fn check_present(&self) -> BackendResult<()> {
+        let Some(directory) = self.required_directory() else {
+            return Ok(());
+        };
+        match directory.metadata() {
+            Ok(_) => Ok(()),
+            // The kind is not `NotFound`, because callers take that for the absence of one object.
+            Err(error) if error.kind() == ErrorKind::NotFound => Err(BackendError::new(
+                StorageErrorKind::Other,
+                format!(
+                    "the directory {} does not exist; check the path, and that its file system is mounted",
+                    directory.display()
+                ),
+            )),
+            Err(error) => Err(failed("open directory", directory, &error)),
+        }
+    }
+
+    /// Runs a request on a blocking thread. Its outcome counts only if the directory exists before and after it.
+    async fn blocking<T: Send + 'static>(
+        &self,
+        request: impl FnOnce(&LocalBackend) -> BackendResult<T> + Send + 'static,
+    ) -> BackendResult<T> {
+        let backend = self.clone();
+        let done = tokio::task::spawn_blocking(move || {
+            backend.check_present()?;
+            let outcome = request(&backend);
+            backend.check_present().and(outcome)
+        });
+        done.await.unwrap_or_else(|error| {
+            Err(BackendError::new(
+                StorageErrorKind::Other,
+                format!("the file I/O task failed: {error}"),
+            ))
+        })
+    }
+
+    /// Creates the file and its missing parent directories, other than the required ones. Retries because a
+    /// concurrent cleanup may remove a parent directory while it is empty.
+    fn create_file(&self, path: &Path) -> io::Result<File> {
+        let is_required = |parent: &Path| {
+            self.required_directory()
+                .is_some_and(|dir| dir.starts_with(parent))
+        };
+        let mut tries = 0;
+        loop {
+            match File::create(path) {
+                Err(error) if error.kind() == ErrorKind::NotFound && tries <= 10 => tries += 1,
+                other => return other,
+            }
+            let parents = path.ancestors().skip(1);
+            let missing =
+                Vec::from_iter(parents.take_while(|parent| !is_required(parent) && !parent.exists()));
+            for parent in missing.into_iter().rev() {
+                if let Err(error) = fs::create_dir(parent)
+                    && !matches!(error.kind(), ErrorKind::AlreadyExists | ErrorKind::NotFound)
+                {
+                    return Err(error);
+                }
+            }
+        }
     }
 
     /// Maps an object path to a file path. Rejects `.` and `..` segments, so that no path can escape the
@@ -98,41 +185,6 @@ struct AbandonOnDrop(AbandonedFlag);
 impl Drop for AbandonOnDrop {
     fn drop(&mut self) {
         self.0.0.store(true, Ordering::Release);
-    }
-}
-
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> BackendResult<T> + Send + 'static,
-) -> BackendResult<T> {
-    match tokio::task::spawn_blocking(work).await {
-        Ok(result) => result,
-        Err(error) => Err(BackendError::new(
-            StorageErrorKind::Other,
-            format!("the file I/O task failed: {error}"),
-        )),
-    }
-}
-
-/// Creates the file and its parent directories. Retries because a concurrent cleanup may remove a parent
-/// directory while it is empty.
-fn create(path: &Path) -> io::Result<File> {
-    let mut tries = 0;
-    loop {
-        let made = match path.parent() {
-            Some(parent) => fs::create_dir_all(parent),
-            None => Ok(()),
-        };
-        let opened = made.and_then(|()| {
-            OpenOptions::new()
-                .write(true)
-                .create(true)
-                .truncate(true)
-                .open(path)
-        });
-        match opened {
-            Err(error) if error.kind() == ErrorKind::NotFound && tries < 10 => tries += 1,
-            other => return other,
-        }
     }
 }
 
@@ -250,12 +302,12 @@ impl LocalBackend {
     async fn write(&self, path: &str, data: Bytes, replaces: bool) -> BackendResult<bool> {
         let target = self.file(path)?;
         let staged = self.file(&format!("{path}.{}{UNFINISHED}", rng::hex_id()))?;
-        let (root, sync) = (self.root.clone(), self.sync);
+        let sync = self.sync;
         let (abandoned, attempt) = (AbandonedFlag::default(), Attempt::current());
         let _waiting = AbandonOnDrop(abandoned.clone());
-        blocking(move || {
+        self.blocking(move |backend| {
             let write = || {
-                let file = create(&staged)?;
+                let file = backend.create_file(&staged)?;
                 for (at, piece) in data.chunks(PIECE_BYTES).enumerate() {
                     file.write_all_at(piece, (at * PIECE_BYTES) as u64)?;
                     attempt.sent(piece.len());
@@ -278,7 +330,7 @@ impl LocalBackend {
             let Err(error) = write() else { return Ok(true) };
             // Ignore cleanup errors, so that the original error is reported.
             drop(remove_if_there(&staged));
-            remove_empty_parents(&staged, &root);
+            remove_empty_parents(&staged, &backend.root);
             match error.kind() {
                 ErrorKind::AlreadyExists if !replaces => Ok(false),
                 _ => Err(failed("write", &target, &error)),
@@ -300,17 +352,19 @@ impl Backend for LocalBackend {
 
     async fn get_range(&self, path: &str, range: Range<u64>) -> BackendResult<Bytes> {
         let (file, attempt) = (self.file(path)?, Attempt::current());
-        blocking(move || Ok(read_at(&file, &attempt, |_| range)?.0)).await
+        self.blocking(move |_| Ok(read_at(&file, &attempt, |_| range)?.0))
+            .await
     }
 
     async fn get_tail(&self, path: &str, bytes: u64) -> BackendResult<(Bytes, u64)> {
         let (file, attempt) = (self.file(path)?, Attempt::current());
-        blocking(move || read_at(&file, &attempt, |total| total.saturating_sub(bytes)..total)).await
+        self.blocking(move |_| read_at(&file, &attempt, |total| total.saturating_sub(bytes)..total))
+            .await
     }
 
     async fn version(&self, path: &str) -> BackendResult<String> {
         let file = self.file(path)?;
-        blocking(move || {
+        self.blocking(move |_| {
             let modified = fs::metadata(&file).and_then(|found| found.modified());
             let modified = modified.map_err(|error| failed("open", &file, &error))?;
             let since_epoch = modified.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
@@ -321,10 +375,9 @@ impl Backend for LocalBackend {
 
     async fn list(&self, prefix: &str) -> BackendResult<Vec<ObjectEntry>> {
         let dir = self.file(prefix)?;
-        let root = self.root.clone();
-        blocking(move || {
+        self.blocking(move |backend| {
             let mut entries = Vec::new();
-            walk(&root, &dir, &mut entries)?;
+            walk(&backend.root, &dir, &mut entries)?;
             Ok(entries)
         })
         .await
@@ -332,7 +385,7 @@ impl Backend for LocalBackend {
 
     async fn list_directories(&self, prefix: &str) -> BackendResult<Vec<String>> {
         let dir = self.file(prefix)?;
-        blocking(move || {
+        self.blocking(move |_| {
             let entries = match fs::read_dir(&dir) {
                 Ok(entries) => entries,
                 Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
@@ -357,11 +410,10 @@ impl Backend for LocalBackend {
             .iter()
             .map(|path| self.file(path))
             .collect::<BackendResult<Vec<_>>>()?;
-        let root = self.root.clone();
-        blocking(move || {
+        self.blocking(move |backend| {
             for file in &files {
                 remove_if_there(file).map_err(|error| failed("delete", file, &error))?;
-                remove_empty_parents(file, &root);
+                remove_empty_parents(file, &backend.root);
             }
             Ok(())
         })

@@ -18,7 +18,7 @@ use crate::backend::{Backend, BackendError, BackendResult, MAX_DELETES, ObjectEn
 use crate::cloud::{CloudBackend, Environment, process_environment};
 use crate::encrypted::EncryptedBackend;
 use crate::error::{Error, Result, StorageErrorKind};
-use crate::local::LocalBackend;
+use crate::local::{self, LocalBackend};
 use crate::metrics::{Op, RequestCounters, RequestStats};
 use crate::retry::{ObserverRef, PATIENT, RetryEvent, RetryObserver, STALL_TIMEOUT};
 use crate::uri::{ENCRYPTION_KEY, Scheme, Secrets, StorageUri};
@@ -56,6 +56,8 @@ struct Location {
     secrets: Secrets,
     /// Whether this is a node-local scratch directory rather than a location that the user configured.
     scratch: bool,
+    /// The backend of a `file://` URI.
+    directory: Option<LocalBackend>,
 }
 
 impl fmt::Debug for ObjectStorage {
@@ -71,25 +73,33 @@ impl fmt::Display for ObjectStorage {
 }
 
 impl ObjectStorage {
-    /// Opens a storage URI (see [`crate::uri`]). No request is sent to a cloud store yet. Use [`Self::probe`]
-    /// to test access.
+    /// Opens a storage URI (see [`crate::uri`]) for a first use, which creates a missing `file://` directory. No
+    /// request is sent to a cloud store yet. Use [`Self::probe`] to test access.
     pub fn from_uri(uri: &str) -> Result<ObjectStorage> {
+        let uri = StorageUri::parse(uri)?;
+        if uri.scheme == Scheme::File {
+            local::create_root(Path::new(&uri.prefix)).map_err(|error| uri.invalid(error))?;
+        }
+        Self::open(&uri)
+    }
+
+    /// Opens a storage URI that is already in use. Requests fail while its `file://` directory is missing.
+    pub fn reopen(uri: &str) -> Result<ObjectStorage> {
         Self::open(&StorageUri::parse(uri)?)
     }
 
-    /// Opens a storage URI that has already been parsed.
+    /// Does the same as [`Self::reopen`] with a URI that has already been parsed.
     pub fn open(uri: &StorageUri) -> Result<ObjectStorage> {
         Self::open_in(uri, &process_environment())
     }
 
     pub(crate) fn open_in(uri: &StorageUri, environment: &Environment) -> Result<ObjectStorage> {
-        let (backend, prefix): (Arc<dyn Backend>, String) = match uri.scheme {
-            Scheme::File => {
-                let backend = LocalBackend::open(Path::new(&uri.prefix), true)
-                    .map_err(|error| Error::InvalidUri(format!("{error}: '{uri}'")))?;
-                (Arc::new(backend), String::new())
-            }
-            _ => (
+        let directory =
+            (uri.scheme == Scheme::File).then(|| LocalBackend::open(Path::new(&uri.prefix), true));
+        let directory = directory.transpose().map_err(|error| uri.invalid(error))?;
+        let (backend, prefix): (Arc<dyn Backend>, String) = match &directory {
+            Some(directory) => (Arc::new(directory.clone()), String::new()),
+            None => (
                 Arc::new(CloudBackend::open(uri, environment)?),
                 uri.prefix.clone(),
             ),
@@ -105,6 +115,7 @@ impl ObjectStorage {
                 redacted_uri: uri.redacted().to_string(),
                 secrets: uri.secrets().clone(),
                 scratch: false,
+                directory,
             },
         ))
     }
@@ -112,13 +123,14 @@ impl ObjectStorage {
     /// Opens a node-local scratch directory, creating it if necessary. Index builds without a storage URI use
     /// it. Writes are not synced, so the contents must not be trusted after a machine crash.
     pub fn local(directory: &Path) -> Result<ObjectStorage> {
-        let backend =
-            LocalBackend::open(directory, false).map_err(|error| Error::InvalidUri(error.to_string()))?;
+        let backend = local::create_root(directory).and_then(|()| LocalBackend::open(directory, false));
+        let backend = backend.map_err(|error| Error::InvalidUri(error.to_string()))?;
         let location = Location {
             prefix: String::new(),
             redacted_uri: format!("file://{}", directory.display()),
             secrets: Secrets::default(),
             scratch: true,
+            directory: None,
         };
         Ok(Self::new(Arc::new(backend), location))
     }
@@ -130,6 +142,7 @@ impl ObjectStorage {
             redacted_uri: name.to_string(),
             secrets: Secrets::default(),
             scratch: false,
+            directory: None,
         };
         Self::new(backend, location)
     }
@@ -189,6 +202,21 @@ impl ObjectStorage {
             counters: Arc::default(),
             ..self.clone()
         }
+    }
+
+    /// Declares that there will always be objects under the prefix `name`. In a `file://` directory, all requests
+    /// of this handle and its clones then fail without that subdirectory, because an empty directory may be the
+    /// mount point of a file system that was unmounted.
+    pub fn require_subdirectory(&self, name: &str) {
+        if let Some(directory) = &self.location.directory {
+            directory.require_subdirectory(name);
+        }
+    }
+
+    /// Returns whether this is a `file://` directory that does not exist or cannot be reached.
+    pub fn is_missing(&self) -> bool {
+        let directory = self.location.directory.as_ref();
+        directory.is_some_and(|directory| directory.check_present().is_err())
     }
 
     /// Returns the URI with its credentials redacted.

@@ -257,13 +257,7 @@ impl StorageUri {
 fn parse_parameters(scheme: Scheme, query: &str) -> std::result::Result<BTreeMap<String, String>, String> {
     let mut parameters = BTreeMap::new();
     for pair in query.split('&') {
-        // Earlier versions read `+` as a space, which remains useful only in a file name.
-        let is_path = parameter_name(pair).starts_with("credentials-file=");
-        let escaped = if is_path {
-            pair.to_owned()
-        } else {
-            pair.replace('+', "%2B")
-        };
+        let escaped = pair.replace('+', "%2B");
         let Some((name, value)) = form_urlencoded::parse(escaped.as_bytes()).next() else {
             continue;
         };

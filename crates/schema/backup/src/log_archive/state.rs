@@ -97,7 +97,7 @@ impl ArchiveState {
     }
 
     pub fn open(&self, cancel: &CancellationToken) -> Result<LogArchive> {
-        Ok(LogArchive::new(&ObjectStorage::from_uri(&self.uri)?, cancel))
+        Ok(LogArchive::new(&ObjectStorage::reopen(&self.uri)?, cancel))
     }
 }
 

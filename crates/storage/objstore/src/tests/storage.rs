@@ -96,6 +96,12 @@ fn only_credentials_may_differ_for_the_same_location() {
 }
 
 #[test]
+fn plus_is_not_a_space_in_a_file_name() {
+    let uri = StorageUri::parse("gcs://b?credentials-file=/keys/a+b%20c.json").unwrap();
+    assert_eq!(uri.get("credentials-file"), Some("/keys/a+b c.json"));
+}
+
+#[test]
 fn cloud_clients_open_without_a_request() {
     for uri in [
         "s3://bucket?access-key=a&secret-access-key=b&session-token=t",
