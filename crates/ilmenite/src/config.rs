@@ -224,8 +224,9 @@ pub(crate) struct ServerArgs {
     #[command(flatten)]
     pub shipping: LogShippingArgs,
 
-    /// Keep a MySQL binary log for replicas and change data capture. The log belongs to the cluster, and is
-    /// deleted when no node runs with this flag any more [default: off]
+    /// Keep a MySQL binary log for replicas and change data capture. The log belongs to the cluster, and
+    /// stays on until all SQL nodes run with --log-bin=false, which deletes it [default: unchanged, and off
+    /// in a new store]
     #[arg(long, env = "ILMENITE_LOG_BIN", num_args = 0..=1, default_missing_value = "true")]
     #[arg(help_heading = "Replication")]
     pub log_bin: Option<bool>,

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::OptionFuture;
@@ -133,6 +134,7 @@ impl Node {
         // A standby that takes over does not finalize, because its former leader may not have reported yet.
         let finalizes = args.auto_finalize != Some(Switch::Off) && !args.shipping.is_standby(url.as_ref());
         let (mut own, mut is_replicated) = (None, false);
+        let has_binary_log = Arc::new(AtomicBool::new(false));
         let (store, data_dir): (StoreRef, PathBuf) = match url.starts_with("tikv://") {
             true => {
                 let (store, data_dir) = connect(args).await?;
@@ -140,12 +142,12 @@ impl Node {
                 (store, data_dir)
             }
             false => {
-                let (opened, data_dir) = open(url.into(), args, &inputs).await?;
+                let (opened, data_dir) = open(url.into(), args, &inputs, has_binary_log.clone()).await?;
                 (own.insert(opened).store.clone(), data_dir)
             }
         };
         let started = async {
-            if args.log_bin != Some(true) {
+            if args.log_bin == Some(false) {
                 let checked = ilmenite_migrate::check_start_without_log(&store).await;
                 checked.map_err(|error| error.message)?;
             }
@@ -159,6 +161,7 @@ impl Node {
             )
             .await?;
             if let Some(own) = &own {
+                has_binary_log.store(engine.catalog.view().binary_log().is_some(), Ordering::SeqCst);
                 let namer = crate::partition_names::namer(Some(&engine.catalog));
                 own.store.name_partitions_with(namer);
             }
@@ -262,6 +265,7 @@ async fn open(
     dir: PathBuf,
     args: &ServerArgs,
     inputs: &CheckedInputs,
+    has_binary_log: Arc<AtomicBool>,
 ) -> Result<(InProcessStore, PathBuf), String> {
     let mut options = EmbeddedOptions {
         partition: partition_prefix_len,
@@ -285,7 +289,8 @@ async fn open(
     let temp_dir = args.temp_dir.clone().unwrap_or_else(|| dir.clone());
     let process = ShippingProcess {
         port: args.port(),
-        log_bin: args.log_bin == Some(true),
+        keeps_binary_log: args.log_bin != Some(false),
+        has_binary_log,
         keys: Some(Arc::new(SecretKeys(KeyHandover::new(&dir)))),
         status: Some(inputs.status_port(args)),
     };

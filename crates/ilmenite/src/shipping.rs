@@ -4,6 +4,7 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -31,14 +32,15 @@ const MIN_RETENTION: Duration = Duration::from_secs(3600);
 #[derive(Debug, Clone, Default, PartialEq, Args)]
 pub(crate) struct LogShippingArgs {
     /// Archive the store's log of changes to this s3://, gcs://, azure:// or file:// URI, for point-in-time
-    /// recovery and for standbys. In the config file, the --ship* and --standby settings belong in the
-    /// `shipping` section [default: none]
+    /// recovery and for standbys. The store then needs the flag at every start, until --ship off. In the
+    /// config file, the --ship* and --standby settings belong in the `shipping` section [default: none]
     #[arg(long, env = "ILMENITE_SHIP_TO", value_name = "URI", hide_env_values = true)]
     #[arg(help_heading = "Log shipping and failover")]
     ship_to: Option<String>,
 
     /// With `async`, the log is shipped every second and commits do not wait for it. With `sync`, a commit is
-    /// acknowledged only after it is shipped [default: async]
+    /// acknowledged only after it is shipped. `off` ends the store's log shipping [default: sync with a
+    /// lease, and otherwise the previous leader's mode, or async]
     #[arg(
         long,
         env = "ILMENITE_SHIP",
@@ -48,13 +50,14 @@ pub(crate) struct LogShippingArgs {
     ship: Option<ShipMode>,
 
     /// Leader lease for automatic failover, in milliseconds or with a unit such as 10s. The leader stops
-    /// serving if it cannot reach the log archive for this long, and a standby then takes over [default: no
-    /// lease; the leader keeps serving, and a standby takes over on SIGUSR1]
+    /// serving if it cannot reach the log archive for this long, and a standby then takes over. With 0, the
+    /// leader keeps serving, and a standby takes over on SIGUSR1 [default: the previous leader's lease, or 0]
     #[arg(long, env = "ILMENITE_SHIP_LEASE_MS", value_name = "DURATION")]
     #[arg(visible_alias = "ship-lease", help_heading = "Log shipping and failover")]
     ship_lease_ms: Option<DurationOrMillis>,
 
-    /// How far back point-in-time recovery can go, in hours or with a unit such as 30d [default: 168]
+    /// How far back point-in-time recovery can go, in hours or with a unit such as 30d [default: the
+    /// previous leader's retention, or 168]
     #[arg(long, env = "ILMENITE_SHIP_RETENTION_HOURS", value_name = "DURATION")]
     #[arg(visible_alias = "ship-retention")]
     #[arg(help_heading = "Log shipping and failover")]
@@ -77,6 +80,7 @@ pub(crate) struct LogShippingArgs {
 enum ShipMode {
     Async,
     Sync,
+    Off,
 }
 
 impl LogShippingArgs {
@@ -87,16 +91,22 @@ impl LogShippingArgs {
         {
             return Err("--ship-retention-hours must be at least one hour".into());
         }
-        if self.ship_lease_ms.is_some_and(|period| period.0 < MIN_LEASE) {
+        if self
+            .ship_lease_ms
+            .is_some_and(|period| !period.0.is_zero() && period.0 < MIN_LEASE)
+        {
             return Err(format!(
-                "--ship-lease-ms must be at least {}",
+                "--ship-lease-ms must be at least {}, or 0 for no lease",
                 MIN_LEASE.as_millis()
             ));
         }
         if self.ship_spool_bytes == Some(ByteSize(0)) {
             return Err("--ship-spool-bytes must not be 0".into());
         }
-        if self.is_asked_for() {
+        if self.is_ending() && self.standby == Some(true) {
+            return Err("--ship off cannot be combined with --standby".into());
+        }
+        if self.ship_to.is_some() || (self.is_asked_for() && !self.is_ending()) {
             StorageUri::parse(self.uri()?).map_err(|e| format!("--ship-to: {e}"))?;
         }
         Ok(())
@@ -108,9 +118,14 @@ impl LogShippingArgs {
             .ok_or("the --ship* and --standby flags require --ship-to")
     }
 
+    fn is_ending(&self) -> bool {
+        self.ship == Some(ShipMode::Off)
+    }
+
     /// Returns whether a process on the data directory `dir` may have to follow another one.
     pub(crate) fn is_standby(&self, dir: &Path) -> bool {
-        self.standby == Some(true) || (self.is_asked_for() && Demotion::of(dir).is_some())
+        self.standby == Some(true)
+            || (self.is_asked_for() && !self.is_ending() && Demotion::of(dir).is_some())
     }
 
     pub(crate) fn is_asked_for(&self) -> bool {
@@ -122,19 +137,20 @@ impl LogShippingArgs {
             }
     }
 
-    fn options(&self, process: &ShippingProcess) -> Result<ShipOptions, String> {
-        let uri = self.uri()?;
-        let lease = self.ship_lease_ms.map(|period| period.0);
-        let plain = ShipOptions::new(ObjectStorage::from_uri(uri).map_err(|e| format!("--ship-to: {e}"))?);
+    fn options(&self, dir: &Path, process: &ShippingProcess) -> Result<ShipOptions, String> {
+        let storage = match ilmenite_ship::may_have_archive(dir) {
+            true => ObjectStorage::reopen(self.uri()?),
+            false => ObjectStorage::from_uri(self.uri()?),
+        };
+        let plain = ShipOptions::new(storage.map_err(|e| format!("--ship-to: {e}"))?);
         Ok(ShipOptions {
-            sync: self.ship == Some(ShipMode::Sync),
-            lease,
-            retention: self
-                .ship_retention_hours
-                .map_or(plain.retention, |period| period.0),
+            sync: self.ship.map(|mode| mode == ShipMode::Sync),
+            lease: self.ship_lease_ms.map(|period| period.0),
+            retention: self.ship_retention_hours.map(|period| period.0),
             spool_bytes: self.ship_spool_bytes.map_or(plain.spool_bytes, |size| size.0),
             name: format!("{}:{}", ilmenite_base::host::name(), process.port),
-            log_bin: process.log_bin,
+            keeps_binary_log: process.keeps_binary_log,
+            has_binary_log: process.has_binary_log.clone(),
             keys: process.keys.clone(),
             ..plain
         })
@@ -145,7 +161,9 @@ impl LogShippingArgs {
 pub(crate) struct ShippingProcess {
     /// The port for clients.
     pub port: u16,
-    pub log_bin: bool,
+    /// See the fields of `ShipOptions`.
+    pub keeps_binary_log: bool,
+    pub has_binary_log: Arc<AtomicBool>,
     pub keys: Option<Arc<dyn KeyTransfer>>,
     /// The status port to open while the process is a standby.
     pub status: Option<StatusPortConfig>,
@@ -196,7 +214,7 @@ impl InProcessStore {
         shipping: &LogShippingArgs,
         process: ShippingProcess,
     ) -> Result<InProcessStore, String> {
-        let opened = match shipping.is_asked_for() {
+        let opened = match shipping.is_asked_for() && !shipping.is_ending() {
             true => {
                 let leader = lead(dir, options, shipping, process).await?;
                 InProcessStore {
@@ -209,7 +227,7 @@ impl InProcessStore {
             false => {
                 let created = missing_directories(dir);
                 InProcessStore {
-                    store: Arc::new(open(dir, options).await?),
+                    store: Arc::new(open_unshipped(dir, options, shipping).await?),
                     leader: None,
                     created,
                 }
@@ -309,13 +327,29 @@ pub(crate) async fn open(dir: &Path, options: EmbeddedOptions) -> Result<Embedde
     opened.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
 }
 
+async fn open_unshipped(
+    dir: &Path,
+    options: EmbeddedOptions,
+    shipping: &LogShippingArgs,
+) -> Result<EmbeddedStore, String> {
+    let opened = match shipping.is_ending() {
+        true => {
+            let archive = shipping.ship_to.as_deref().map(ObjectStorage::reopen).transpose();
+            let archive = archive.map_err(|e| format!("--ship-to: {e}"))?;
+            ilmenite_ship::end_shipping(dir, options, archive.as_ref()).await
+        }
+        false => ilmenite_ship::open_unshipped(dir, options).await,
+    };
+    opened.map_err(|e| e.to_string())
+}
+
 async fn lead(
     dir: &Path,
     options: EmbeddedOptions,
     shipping: &LogShippingArgs,
     process: ShippingProcess,
 ) -> Result<Leader, String> {
-    let ship = shipping.options(&process)?;
+    let ship = shipping.options(dir, &process)?;
     if !shipping.is_standby(dir) {
         return Leader::open(dir, options, &ship).await.map_err(|e| e.to_string());
     }
@@ -379,7 +413,7 @@ fn moment(text: &str) -> Result<Timestamp, String> {
 }
 
 pub(crate) async fn restore_store(args: RestoreStoreArgs) -> Result<(), String> {
-    let storage = ObjectStorage::from_uri(&args.uri).map_err(|e| e.to_string())?;
+    let storage = ObjectStorage::reopen(&args.uri).map_err(|e| e.to_string())?;
     let options = EmbeddedOptions {
         partition: partition_prefix_len,
         ..Default::default()

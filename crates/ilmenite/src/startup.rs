@@ -194,7 +194,7 @@ pub(crate) async fn open_engine(
     config.fixed.extend(server_id);
     let engine = ilmenite_frontend::open(config).await.map_err(|e| e.to_string())?;
     let binary_log = LogOptions {
-        log_bin: args.log_bin == Some(true),
+        log_bin: args.log_bin,
         server_id: args.server_id,
     };
     if role == NodeRole::Sql

@@ -46,7 +46,8 @@ pub(crate) async fn run(args: StoreArgs) -> Result<(), String> {
             .next()
             .and_then(|port| port.parse().ok())
             .unwrap_or(0),
-        log_bin: false,
+        keeps_binary_log: false,
+        has_binary_log: Arc::default(),
         keys: None,
         status: status.clone(),
     };

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use futures::future::OptionFuture;
 use hyper::service::service_fn;
 use hyper::{Request, StatusCode, body::Incoming};
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -85,6 +86,13 @@ async fn spoil(answer: &mut HttpResponse, nth: u64) {
     }
 }
 
+#[derive(Clone, Copy, PartialEq)]
+enum Defect {
+    None,
+    CorruptReads,
+    RacyConditions,
+}
+
 pub(crate) struct S3 {
     root: tempfile::TempDir,
     port: u16,
@@ -96,15 +104,20 @@ pub(crate) struct S3 {
 impl S3 {
     /// Starts a server that rejects the operations named in `denied`, such as `DeleteObject`.
     pub(crate) async fn start(denied: &'static [&'static str]) -> S3 {
-        S3::serve(denied, false).await
+        S3::serve(denied, Defect::None).await
     }
 
     /// Starts a server that corrupts up to half of all range reads, but never three in a row of one range.
     pub(crate) async fn unreliable() -> S3 {
-        S3::serve(&[], true).await
+        S3::serve(&[], Defect::CorruptReads).await
     }
 
-    async fn serve(denied: &'static [&'static str], unreliable: bool) -> S3 {
+    /// Starts a server that evaluates `If-None-Match` only before an upload.
+    pub(crate) async fn without_atomic_conditions() -> S3 {
+        S3::serve(&[], Defect::RacyConditions).await
+    }
+
+    async fn serve(denied: &'static [&'static str], defect: Defect) -> S3 {
         let root = data_directory();
         std::fs::create_dir(root.path().join(BUCKET)).expect("a bucket");
         let mut builder = S3ServiceBuilder::new(s3s_fs::FileSystem::new(root.path()).expect("an S3 service"));
@@ -125,21 +138,28 @@ impl S3 {
         let parts = Arc::new(AtomicU64::new(0));
         let counter = parts.clone();
         let reads_of_range = Arc::new(Mutex::new(HashMap::<_, u32>::new()));
+        let conditional_writes = Arc::new(tokio::sync::Mutex::new(()));
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
                 // Ignore the error, because the client may already have disconnected.
                 let _ = socket.set_nodelay(true);
                 let (service, counter, reads_of_range) =
                     (service.clone(), counter.clone(), reads_of_range.clone());
+                let conditional_writes = conditional_writes.clone();
                 let service = service_fn(move |request: Request<Incoming>| {
-                    let (service, counter) = (service.clone(), counter.clone());
+                    let (service, counter, lock) =
+                        (service.clone(), counter.clone(), conditional_writes.clone());
                     // Concurrent readers can fall into step, so that one of them would get every corrupted response.
                     let range = (request.uri().clone(), request.headers().get("range").cloned());
-                    let may_spoil = unreliable && {
+                    let may_spoil = defect == Defect::CorruptReads && {
                         let mut reads = reads_of_range.lock().expect("no handler panics");
                         *reads.entry(range).and_modify(|count| *count += 1).or_insert(1) % 3 != 0
                     };
+                    // s3s-fs evaluates the condition before the upload, so it is atomic only for one write at a time.
+                    let is_exclusive =
+                        defect != Defect::RacyConditions && request.headers().contains_key("if-none-match");
                     async move {
+                        let _turn = OptionFuture::from(is_exclusive.then(|| lock.lock())).await;
                         let mut answer = service.call(request.map(Body::from)).await?;
                         if answer.status() == StatusCode::PARTIAL_CONTENT {
                             let nth = counter.fetch_add(1, Ordering::Relaxed);

@@ -7,6 +7,7 @@ mod change_kinds;
 mod cluster;
 #[cfg(target_os = "linux")]
 mod disk_faults;
+mod forgotten_flags;
 mod import;
 mod interrupt;
 mod job_progress;
@@ -24,4 +25,5 @@ mod shipping;
 mod support;
 mod survival;
 mod switchover;
+mod unsafe_destinations;
 mod upgrade;

@@ -106,11 +106,11 @@ async fn switchover_is_refused_unless_a_standby_is_ready() {
 
     let leader = Server::with_args(&[shipping[0], shipping[1], "--log-bin"]).await;
     assert_refused(&leader, "has no standby").await;
-    let mut standby = spawn_member(&shipping, &[]);
+    let mut standby = spawn_member(&[&shipping[..], &["--log-bin=false"]].concat(), &[]);
     wait_for_standby(&leader, "following").await;
-    assert_refused(&leader, "runs without --log-bin").await;
+    assert_refused(&leader, "would delete the binary log").await;
     standby.kill();
-    standby.set_args(&[&shipping[..], &["--log-bin"]].concat());
+    standby.set_args(&shipping);
     let begin = standby.spawn() as usize;
     wait_until(120, "the standby has restarted", || async {
         standby.log()[begin..].contains("standby: caught up")

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::row_error;
 
 pub(crate) const STATE_KEY: &[u8] = b"i/binlog/state";
-/// The key of the last time at which a node with `--log-bin` was known to be running.
+/// The key of the last time at which a node without `--log-bin=false` was known to be running.
 pub(crate) const WANTED_KEY: &[u8] = b"i/binlog/wanted";
 /// The prefix of the requests to the producer. The producer receives them through the change feed, so each
 /// request has an exact place among the commits.

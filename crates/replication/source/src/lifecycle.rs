@@ -88,7 +88,7 @@ pub(crate) fn check_reset(info: &BinaryLogInfo) -> Result<()> {
 pub(crate) async fn disable(catalog: &Catalog) -> Result<()> {
     if end(catalog.store(), catalog.commit_options()?, 0).await? {
         tracing::warn!(
-            "turned the binary log off and deleted its files, because no node runs with --log-bin; its \
+            "turned the binary log off and deleted its files, because of --log-bin=false; its \
              readers need a new copy of the data"
         );
     }

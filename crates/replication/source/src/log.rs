@@ -180,7 +180,7 @@ impl BinaryLog {
             let first = files.first().unwrap_or(&state.file);
             let missing = GtidSet::first(state.uuid, first.previous_number).subtract(executed);
             return Err(Error::binlog_read(format!(
-                "Cannot replicate because the source purged required binary logs, or ran without --log-bin. \
+                "Cannot replicate because the source purged required binary logs, or turned its log off. \
                  Give the replica a new copy of the data. The missing transactions are '{missing}'"
             )));
         };

@@ -1,7 +1,7 @@
 //! Applies `--log-bin` at startup, and runs the log's background work on the node that must do it.
 //!
-//! The log belongs to the cluster. Any SQL node with the flag turns it on, and the DDL owner produces it with
-//! or without the flag. The log is turned off when no node has the flag any more: immediately on an exclusive
+//! The log belongs to the cluster. Any SQL node with the flag turns it on, and it then stays on without
+//! the flag. The log is turned off only when all SQL nodes have `--log-bin=false`: immediately on an exclusive
 //! store, and otherwise after a grace period that covers restarts. It stays on while the old server of a
 //! migration reads it.
 
@@ -32,7 +32,7 @@ const RETRY: RetryPolicy = RetryPolicy::endless(Duration::from_millis(50), Durat
 /// The time after which a run of the producer counts as a success, so that its error starts a new backoff.
 const HEALTHY_RUN: Duration = Duration::from_secs(30);
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
-/// The interval at which a node with `--log-bin` records that it is running, in node leases.
+/// The interval at which a node without `--log-bin=false` records that it is running, in node leases.
 const RENEWAL_LEASES: u32 = 2;
 /// The time without such a record after which the owner turns the log off, in node leases.
 const GRACE_LEASES: u32 = 20;
@@ -40,7 +40,8 @@ const GRACE_LEASES: u32 = 20;
 /// The server flags that concern the binary log.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct LogOptions {
-    pub log_bin: bool,
+    /// `None` leaves the log as it is.
+    pub log_bin: Option<bool>,
     pub server_id: Option<u32>,
 }
 
@@ -60,7 +61,7 @@ pub fn start(services: &Arc<NodeServices>, options: LogOptions) -> BoxFuture<'_,
         });
         service.apply_flags().await?;
         let (catalog, stop) = (services.catalog.clone(), services.stopped());
-        if options.log_bin && !catalog.store().exclusive() {
+        if options.log_bin != Some(false) && !catalog.store().exclusive() {
             tokio::spawn(
                 stop.clone()
                     .run_until_cancelled_owned(service.clone().keep_log_on()),
@@ -130,11 +131,11 @@ impl Service {
     async fn apply_flags(&self) -> Result<()> {
         let catalog = &self.resources.catalog;
         match (self.options.log_bin, self.log()) {
-            (true, _) => lifecycle::enable(catalog, self.options.server_id).await,
-            (false, Some(_)) if catalog.store().exclusive() && !self.has_reverse_stream() => {
+            (Some(true), _) | (None, Some(_)) => lifecycle::enable(catalog, self.options.server_id).await,
+            (Some(false), Some(_)) if catalog.store().exclusive() && !self.has_reverse_stream() => {
                 lifecycle::disable(catalog).await
             }
-            (false, _) => Ok(()),
+            _ => Ok(()),
         }
     }
 
@@ -147,7 +148,7 @@ impl Service {
         self.resources.catalog.view().binary_log().map(|info| info.since)
     }
 
-    /// On a node with the flag, keeps an owner without the flag from turning the log off.
+    /// Keeps an owner with `--log-bin=false` from turning the log off.
     async fn keep_log_on(self: Arc<Self>) {
         let mut schema = self.resources.catalog.changed();
         loop {
@@ -169,16 +170,19 @@ impl Service {
         }
     }
 
-    /// Turns the log on if it is off, and otherwise keeps recording that this node has the flag.
+    /// Keeps recording that this node wants the log. If the log is off, a node with the flag turns it on.
     async fn request_log(&self, log: Option<Timestamp>) {
         let catalog = &self.resources.catalog;
+        if log.is_none() && self.options.log_bin.is_none() {
+            return;
+        }
         if log.is_none() {
             // The owner has turned the log off while this node was cut off from the cluster.
             let enable = || lifecycle::enable(catalog, self.options.server_id);
             return until_done("turn the binary log on", enable).await;
         }
         loop {
-            until_done("record that this node has --log-bin", || self.renew_flag()).await;
+            until_done("record that this node keeps the binary log", || self.renew_flag()).await;
             sleep(catalog.lease() * RENEWAL_LEASES).await;
         }
     }
@@ -269,9 +273,9 @@ impl Service {
         Ok(())
     }
 
-    /// On an owner without the flag, turns the log off once no node has had the flag for the grace period.
+    /// On an owner with `--log-bin=false`, turns the log off once no node has wanted it for the grace period.
     async fn end_unwanted_log(&self) {
-        if self.options.log_bin {
+        if self.options.log_bin != Some(false) {
             return;
         }
         let catalog = &self.resources.catalog;

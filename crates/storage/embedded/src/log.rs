@@ -45,7 +45,7 @@ use ilmenite_store::{Error, LogShippingStatus, Result, Timestamp};
 
 pub use base_backup::BaseBackupReader;
 pub(crate) use ingest::LoggedIngest;
-pub(crate) use open::open;
+pub(crate) use open::{check_unlogged, open};
 use position::ChecksumCursor;
 pub use position::{LogPosition, ShippedLog};
 pub(crate) use record::{LogRecordBuilder, Record};

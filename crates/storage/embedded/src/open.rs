@@ -81,6 +81,9 @@ fn load(path: PathBuf, options: EmbeddedOptions, clock: Clock) -> Result<Core> {
     let keyspaces = open_engine(&health, &options)?;
     let is_outdated = directory_format::is_outdated(&path, &keyspaces.meta)?;
     let batches = check_batches(&path, &keyspaces, &opened)?;
+    if options.refuses_logged_store {
+        log::check_unlogged(&keyspaces)?;
+    }
     if is_outdated {
         write_format(&path, &keyspaces.db, &keyspaces.meta)?;
     }

@@ -49,6 +49,9 @@ pub struct EmbeddedOptions {
     /// The options of the replication log, which records all changes for a log shipper. `None` disables the
     /// log.
     pub log: Option<LogOptions>,
+    /// Whether opening fails with `Invalid`, and changes no data, if the store was last opened with a replication
+    /// log or as a replica.
+    pub refuses_logged_store: bool,
     /// The thresholds at which reads switch between stepping, seeking, batched lookups and the range cache.
     pub read_thresholds: ReadThresholds,
 }
@@ -71,6 +74,7 @@ impl Default for EmbeddedOptions {
             max_lock_bytes: 1 << 30,
             two_phase: false,
             log: None,
+            refuses_logged_store: false,
             read_thresholds: ReadThresholds::default(),
         }
     }

@@ -18,6 +18,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::try_join_all;
 use ilmenite_base::{ErrorClass, RetryPolicy, rng};
 use ilmenite_embedded::{LogPosition, ReplicaCondition};
 use ilmenite_objstore::{Error as StorageError, ObjectStorage, StorageErrorKind};
@@ -29,9 +30,11 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::blocking;
 use crate::error::{Error, Result};
+use crate::settings::ShipSettings;
 
 /// The format of new objects. Format 2 adds the outcomes of ingests, and checksums, to the records.
 const FORMAT: u32 = 2;
+const SEGMENTS: &str = "log";
 const DIFFERENCE: &str = "reports/difference";
 pub(crate) const GROUP_SEGMENTS: u64 = 4096;
 /// The size limit of an archive object. It exceeds the size of the largest transaction.
@@ -45,6 +48,11 @@ const PROBING: RetryPolicy = RetryPolicy {
     base_delay: Duration::from_millis(100),
     max_delay: Duration::from_secs(2),
 };
+/// The number of times that the probe races conditional writes, the writes in each race, and their size. The
+/// size makes the uploads last long enough to overlap.
+const RACES: u32 = 4;
+const RACING_WRITES: u8 = 6;
+const RACING_BYTES: usize = 64 << 10;
 
 /// The header of a log segment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,6 +75,9 @@ pub(crate) struct Segment {
     pub lease_ms: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handover: Option<Handover>,
+    /// The leader's settings. Releases before 0.4.0 omit them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub settings: Option<ShipSettings>,
 }
 
 /// The step of a switchover that a segment belongs to. A release that does not know the field waits for the lease.
@@ -135,7 +146,7 @@ pub(crate) struct Archive {
 }
 
 pub(crate) fn segment_path(number: u64) -> String {
-    format!("log/{:08x}/{number:016x}", number / GROUP_SEGMENTS)
+    format!("{SEGMENTS}/{:08x}/{number:016x}", number / GROUP_SEGMENTS)
 }
 
 fn part_path(base: &str, part: u64) -> String {
@@ -214,7 +225,7 @@ impl Archive {
     }
 
     /// Checks that the object store supports all required operations, including conditional puts that refuse
-    /// to overwrite an object.
+    /// to overwrite an object, even one that is uploaded concurrently.
     pub(crate) async fn probe(&self) -> Result<()> {
         let mut attempts = PROBING.begin();
         loop {
@@ -227,20 +238,39 @@ impl Archive {
 
     async fn probe_once(&self) -> Result<()> {
         self.storage.probe(&self.never).await?;
-        let path = format!("probe-{}/object", rng::hex_id());
-        let create = |text: &'static str| self.storage.create(&path, text.into(), &self.never);
-        let is_conditional = create("first").await? && !create("second").await?;
-        self.storage
-            .delete(std::slice::from_ref(&path), &self.never)
-            .await?;
-        match is_conditional {
-            true => Ok(()),
-            false => Err(Error::Refused(format!(
-                "cannot archive the log at {}: the object store ignores conditional writes \
-                 (If-None-Match), so two stores could write to the same log",
+        let directory = format!("probe-{}", rng::hex_id());
+        let defect = self.conditional_write_defect(&directory).await;
+        let deleted = self.storage.delete_prefix(&directory, &self.never).await;
+        match defect? {
+            None => Ok(deleted.map(drop)?),
+            Some(defect) => Err(Error::Refused(format!(
+                "cannot archive the log at {}: the object store {defect} (If-None-Match), so two stores could \
+                 write to the same log",
                 self.place()
             ))),
         }
+    }
+
+    /// Tests conditional puts under `directory`, and describes their defect if they have one.
+    async fn conditional_write_defect(&self, directory: &str) -> Result<Option<&'static str>> {
+        let path = format!("{directory}/sequential");
+        let create = |text: &'static str| self.storage.create(&path, text.into(), &self.never);
+        if !create("first").await? || create("second").await? {
+            return Ok(Some("ignores conditional writes"));
+        }
+        // Some stores evaluate the condition only before the upload.
+        for race in 0..RACES {
+            let path = format!("{directory}/race-{race}");
+            let create = |byte| {
+                self.storage
+                    .create(&path, vec![byte; RACING_BYTES].into(), &self.never)
+            };
+            let created = try_join_all((0..RACING_WRITES).map(create)).await?;
+            if created.into_iter().filter(|is_created| *is_created).count() != 1 {
+                return Ok(Some("does not execute concurrent conditional writes atomically"));
+            }
+        }
+        Ok(None)
     }
 
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<(T, Bytes)>> {
@@ -259,7 +289,11 @@ impl Archive {
 
     /// Reads a segment's header and compressed records. Returns `None` if the segment does not exist.
     pub(crate) async fn segment(&self, number: u64) -> Result<Option<(Segment, Bytes)>> {
-        self.get(&segment_path(number)).await
+        let segment = self.get(&segment_path(number)).await?;
+        if segment.is_some() {
+            self.storage.require_subdirectory(SEGMENTS);
+        }
+        Ok(segment)
     }
 
     /// Encodes a segment as an object. This call blocks.
@@ -278,6 +312,7 @@ impl Archive {
             .storage
             .create(&segment_path(number), object, &self.never)
             .await?;
+        self.storage.require_subdirectory(SEGMENTS);
         // Segments are deleted in ascending order, so if the previous segment exists, this number was never
         // deleted.
         if !created || is_sure || number == 0 || self.exists(&segment_path(number - 1)).await? {
@@ -292,14 +327,17 @@ impl Archive {
     }
 
     async fn groups(&self) -> Result<Vec<String>> {
-        let mut groups = self.storage.list_directories("log", &self.never).await?;
+        let mut groups = self.storage.list_directories(SEGMENTS, &self.never).await?;
         groups.sort_unstable();
         Ok(groups)
     }
 
     /// Returns the segment numbers in a group, in ascending order.
     async fn numbers(&self, group: &str) -> Result<Vec<u64>> {
-        let objects = self.storage.list(&format!("log/{group}"), &self.never).await?;
+        let objects = self
+            .storage
+            .list(&format!("{SEGMENTS}/{group}"), &self.never)
+            .await?;
         let number = |path: &str| u64::from_str_radix(path.rsplit('/').next()?, 16).ok();
         let mut numbers: Vec<u64> = objects.iter().filter_map(|object| number(&object.path)).collect();
         numbers.sort_unstable();

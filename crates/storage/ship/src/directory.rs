@@ -14,6 +14,9 @@ use crate::error::Result;
 const WRITER: &str = "writer";
 const EPOCH: &str = "epoch";
 const DEMOTION: &str = "demotion";
+/// The name of the file with the location of the directory's archive. It is empty if the directory has none, and
+/// missing if a release before 0.4.0 wrote the directory.
+const ARCHIVE: &str = "archive";
 
 /// Returns the writer id that the data directory puts in its segments, if it has one.
 pub(crate) fn known_writer(path: &Path) -> Option<String> {
@@ -36,6 +39,32 @@ pub(crate) fn has_written(path: &Path, segment: &Segment) -> bool {
 /// Records the epoch in which the directory is about to write a segment.
 pub(crate) fn note_epoch(path: &Path, epoch: u64) -> Result<()> {
     note(path, EPOCH, epoch.to_string()).map(drop)
+}
+
+/// Returns `false` if the directory is known to neither ship nor follow a log. Otherwise its store decides that.
+pub fn may_have_archive(path: &Path) -> bool {
+    known_writer(path).is_some() && noted(path, ARCHIVE).is_none_or(|location| !location.is_empty())
+}
+
+pub(crate) fn archive_location(path: &Path) -> Option<String> {
+    noted(path, ARCHIVE)
+}
+
+/// Records that the directory belongs to the archive at `uri`. The URI's parameters are left out, because they
+/// can be credentials.
+pub(crate) fn note_archive(path: &Path, uri: &str) -> Result<()> {
+    let location = uri.split_once('?').map_or(uri, |(location, _)| location);
+    match archive_location(path).as_deref() == Some(location) {
+        true => Ok(()),
+        false => note(path, ARCHIVE, location.to_owned()).map(drop),
+    }
+}
+
+pub(crate) fn note_no_archive(path: &Path) -> Result<()> {
+    match known_writer(path) {
+        Some(_) => note_archive(path, ""),
+        None => Ok(()),
+    }
 }
 
 /// The record of a directory that has given up its role in a switchover. It starts as a standby, with or without

@@ -17,11 +17,13 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::archive::{Archive, Handover, Segment};
-use crate::directory::{Demotion, has_written, note_epoch, writer};
+use crate::directory::{Demotion, has_written, may_have_archive, note_archive, note_epoch, writer};
 use crate::error::{Error, Result};
 use crate::progress::ShippingProgress;
 use crate::reports::StandbyWatch;
+use crate::settings::ShipSettings;
 use crate::switchover::{self, PreparedSwitchover};
+use crate::unshipped::open_store;
 use crate::{ShipOptions, base_backup, blocking};
 
 /// The retry policy for object store requests. It retries forever, because every caller that waits on
@@ -53,6 +55,7 @@ pub struct Leader {
     pub store: Arc<EmbeddedStore>,
     pub(crate) path: PathBuf,
     pub(crate) options: ShipOptions,
+    pub(crate) settings: ShipSettings,
     pub(crate) log: StoreLog,
     pub(crate) progress: Arc<ShippingProgress>,
     pub(crate) fenced: CancellationToken,
@@ -63,31 +66,35 @@ pub struct Leader {
 }
 
 impl Leader {
-    /// Opens the store in `path` and starts shipping its log. The archive must be empty, or this directory
-    /// must have written its last segment. Otherwise fails with `Refused`.
-    pub async fn open(path: &Path, mut options: EmbeddedOptions, ship: &ShipOptions) -> Result<Leader> {
+    /// Opens the store in `path` and starts shipping its log. This directory must have written the archive's last
+    /// segment, or the archive must be empty and the directory must have no other. Otherwise fails with `Refused`.
+    pub async fn open(path: &Path, options: EmbeddedOptions, ship: &ShipOptions) -> Result<Leader> {
+        Archive::new(&ship.storage).probe().await?;
+        Leader::open_probed(path, options, ship).await
+    }
+
+    /// Continues `open` after the object store has been probed.
+    pub(crate) async fn open_probed(
+        path: &Path,
+        options: EmbeddedOptions,
+        ship: &ShipOptions,
+    ) -> Result<Leader> {
         let archive = Archive::new(&ship.storage);
-        archive.probe().await?;
         let last = archive.last_segment().await?;
-        if last.as_ref().is_some_and(|last| !has_written(path, last)) {
-            return Err(Error::Refused(format!(
-                "the log at {} belongs to another store; follow it from an empty directory with --standby, \
-                 or give {} its own archive location",
-                archive.place(),
-                path.display()
-            )));
-        }
-        options.log = Some(LogOptions {
-            sync: ship.sync,
+        let settings = ShipSettings::resolve(ship, last.as_ref());
+        let log_options = LogOptions {
+            sync: settings.sync,
             spool_bytes: ship.spool_bytes,
             shipped: last.as_ref().map(|last| ShippedLog {
                 end: last.to,
                 batches_end: last.batches_end.unwrap_or(last.to.offset),
             }),
-        });
-        Demotion::clear(path)?;
-        let directory = path.to_owned();
-        let store = Arc::new(blocking(move || Ok(EmbeddedStore::open(directory, options)?)).await?);
+        };
+        let options = EmbeddedOptions {
+            log: Some(log_options),
+            ..options
+        };
+        let store = Arc::new(open_for_archive(path, options, &archive, last.as_ref()).await?);
         let no_log =
             || ilmenite_store::Error::Bug("the store was opened for log shipping but has no log".into());
         let log = store.log().ok_or_else(no_log)?;
@@ -98,9 +105,10 @@ impl Leader {
         let show =
             move |event: &RetryEvent| drop(shown.show(|shown| shown.error = Some(event.error.clone())));
         let mut shipper = Shipper {
-            archive: Archive::new(&ship.segment_storage().with_observer(Arc::new(show))),
+            archive: Archive::new(&ship.segment_storage(settings).with_observer(Arc::new(show))),
             log: log.clone(),
-            options: ship.clone(),
+            interval: ship.interval,
+            settings,
             writer: writer(path)?,
             epoch: last.as_ref().map_or(1, |last| last.epoch + 1),
             progress: ShippingProgress::at(last.map_or(0, |last| last.number + 1)),
@@ -114,8 +122,9 @@ impl Leader {
         // Persist the new epoch before writing any segment with it.
         note_epoch(path, shipper.epoch)?;
         shipper.ship().await?;
+        note_archive(path, archive.place())?;
         let (fenced, (prepared, switchovers)) = (CancellationToken::new(), mpsc::channel(1));
-        let watch = StandbyWatch::new(log.clone(), ship.clone());
+        let watch = StandbyWatch::new(log.clone(), ship.clone(), settings);
         let watching = switchover::serve(
             log.switchover_requests(),
             log.report_requests(),
@@ -127,14 +136,15 @@ impl Leader {
             store,
             path: path.to_owned(),
             options: ship.clone(),
+            settings,
             log,
             progress: shipper.progress.clone(),
             fenced: fenced.clone(),
             released: shipper.released.clone(),
             switchovers: Mutex::new(switchovers),
-            _shipping: AbortOnDropHandle::new(tokio::spawn(shipper.run(watching, fenced))),
+            _shipping: AbortOnDropHandle::new(tokio::spawn(shipper.run(archive, watching, fenced))),
         };
-        if ship.sync {
+        if settings.sync {
             // Wait for the first base backup, because no commit can be acknowledged without one.
             let based = leader.fenced.run_until_cancelled(leader.log.all_shipped());
             based.await.ok_or(Error::Fenced)?;
@@ -162,10 +172,41 @@ impl Leader {
     }
 }
 
+/// Opens the store, provided that it may continue the archive whose last segment is `last`.
+async fn open_for_archive(
+    path: &Path,
+    mut options: EmbeddedOptions,
+    archive: &Archive,
+    last: Option<&Segment>,
+) -> Result<EmbeddedStore> {
+    let (place, directory) = (archive.place(), path.display());
+    if last.is_some_and(|last| !has_written(path, last)) {
+        return Err(Error::Refused(format!(
+            "the log at {place} belongs to another store; follow it from an empty directory with --standby, or \
+             give {directory} its own archive location"
+        )));
+    }
+    options.refuses_logged_store = last.is_none() && may_have_archive(path);
+    let store = open_store(path, options, |own| {
+        format!(
+            "there is no log at {place}, although {directory} ships its log to {own}, or follows it; correct \
+             --ship-to or bring the archive back. To begin a new archive, first start once with --ship off"
+        )
+    });
+    let store = store.await?;
+    Demotion::clear(path)?;
+    if last.is_none() {
+        // The next start must be able to try again if the first segment cannot be written.
+        note_archive(path, "")?;
+    }
+    Ok(store)
+}
+
 struct Shipper {
     archive: Archive,
     log: StoreLog,
-    options: ShipOptions,
+    interval: Duration,
+    settings: ShipSettings,
     writer: String,
     epoch: u64,
     progress: Arc<ShippingProgress>,
@@ -175,14 +216,15 @@ struct Shipper {
 }
 
 impl Shipper {
-    /// Runs the leader's tasks until it is fenced or has released the log. `watching` monitors the standbys.
-    async fn run(mut self, watching: impl Future<Output = ()>, fenced: CancellationToken) {
-        let (archive, log) = (Archive::new(&self.options.storage), self.log.clone());
+    /// Runs the leader's tasks until it is fenced or has released the log. `archive` is the handle for base
+    /// backups, and `watching` monitors the standbys.
+    async fn run(mut self, archive: Archive, watching: impl Future<Output = ()>, fenced: CancellationToken) {
+        let log = self.log.clone();
         let keeping = base_backup::keep(
             archive,
             log.clone(),
             self.progress.clone(),
-            self.options.retention,
+            self.settings.retention(),
         );
         tokio::select! {
             () = self.keep_shipping() => {}
@@ -201,8 +243,8 @@ impl Shipper {
 
     /// Returns the duration of a write after which the leader stops renewing its lease.
     fn stall_limit(&self) -> Duration {
-        self.options
-            .lease
+        self.settings
+            .lease()
             .map_or(IDLE, |lease| lease / 2)
             .max(MIN_DISK_STALL)
     }
@@ -210,7 +252,7 @@ impl Shipper {
     /// Ships segments until this leader is fenced or has released the log. While its disk does not work, it
     /// ships only the remaining records, so that the lease expires.
     async fn keep_shipping(&mut self) {
-        let idle = self.options.lease.map_or(IDLE, |lease| lease / RENEWALS);
+        let idle = self.settings.lease().map_or(IDLE, |lease| lease / RENEWALS);
         let mut is_renewing = true;
         loop {
             let since = self.began.map_or(idle, |began| began.elapsed());
@@ -227,7 +269,7 @@ impl Shipper {
                     () = self.progress.segment_requested() => {}
                 }
             };
-            let _ = tokio::time::timeout(self.options.interval.min(renewal), wanted).await;
+            let _ = tokio::time::timeout(self.interval.min(renewal), wanted).await;
             let disk = self.log.check_disk(self.stall_limit());
             if let Err(error) = &disk {
                 self.log.show(|shown| shown.error = Some(error.to_string()));
@@ -284,7 +326,7 @@ impl Shipper {
             return Ok(false);
         }
         let (writer, epoch) = (self.writer.clone(), self.epoch);
-        let (number, lease) = (self.progress.next.load(Ordering::SeqCst), self.options.lease);
+        let (number, settings) = (self.progress.next.load(Ordering::SeqCst), self.settings);
         let made = blocking(move || {
             let segment = Segment {
                 number,
@@ -297,8 +339,9 @@ impl Shipper {
                 },
                 until: records.until,
                 batches_end: Some(records.batches_end),
-                lease_ms: lease.map(|lease| lease.as_millis() as u64),
+                lease_ms: settings.lease_ms,
                 handover,
+                settings: Some(settings),
             };
             let object = Archive::encode_segment(&segment, &records.bytes)?;
             Ok((segment, object, records.more))
@@ -326,7 +369,7 @@ impl Shipper {
         }
         self.began = Some(began);
         self.progress.next.store(number + 1, Ordering::SeqCst);
-        if let Some(lease) = lease.filter(|_| renews) {
+        if let Some(lease) = settings.lease().filter(|_| renews) {
             self.log.lease_until(began + lease);
         }
         self.log.show(|shown| shown.error = None);

@@ -17,6 +17,7 @@ use tokio::sync::Notify;
 use crate::ShipOptions;
 use crate::archive::Archive;
 use crate::error::{Error, Result};
+use crate::settings::ShipSettings;
 
 const REPORTS: &str = "standbys";
 /// The number of shipping intervals between two reports, and between two readings of the reports.
@@ -60,6 +61,7 @@ pub(crate) struct Report {
     written_ms: u64,
     /// The number of the last segment that the standby has applied, if that segment announces a switchover.
     pub announced_at: Option<u64>,
+    /// See `ShipOptions::keeps_binary_log`.
     pub log_bin: bool,
     /// Whether the standby would ship synchronously as the leader.
     pub sync: bool,
@@ -78,6 +80,8 @@ pub(crate) struct StandbyProgress {
     /// The start of the last poll that found no further segment.
     pub caught_up_at: Option<Instant>,
     pub announced_at: Option<u64>,
+    /// The settings with which the standby would take over now.
+    pub settings: Option<ShipSettings>,
     id: String,
     last_error: Option<String>,
 }
@@ -151,26 +155,36 @@ impl StandbyMonitor {
         OF_STANDBY.lag_ms.set(0);
     }
 
-    async fn report(&self, archive: &Archive, status: StandbyStatus, ship: &ShipOptions) -> Result<()> {
-        let announced_at = self.progress.lock().announced_at;
+    /// Writes a report. `initial` applies until the standby follows the log.
+    async fn report(
+        &self,
+        archive: &Archive,
+        status: StandbyStatus,
+        ship: &ShipOptions,
+        initial: ShipSettings,
+    ) -> Result<()> {
+        let (announced_at, settings) = {
+            let progress = self.progress.lock();
+            (progress.announced_at, progress.settings.unwrap_or(initial))
+        };
         let report = Report {
             status,
             written_ms: clock::wall_ms(),
             announced_at,
-            log_bin: ship.log_bin,
-            sync: ship.sync,
-            has_lease: ship.lease.is_some(),
+            log_bin: ship.keeps_binary_log,
+            sync: settings.sync,
+            has_lease: settings.lease_ms.is_some(),
             public_key: ship.keys.as_ref().and_then(|keys| keys.public_key()),
         };
         archive.put_in(REPORTS, &report.status.id, &report).await
     }
 
     /// Writes the reports of the directory `id`. Never returns.
-    pub(crate) async fn keep_reporting(&self, id: &str, ship: &ShipOptions) {
-        let archive = Archive::new(&ship.segment_storage());
+    pub(crate) async fn keep_reporting(&self, id: &str, ship: &ShipOptions, initial: ShipSettings) {
+        let archive = Archive::new(&ship.segment_storage(initial));
         id.clone_into(&mut self.progress.lock().id);
         loop {
-            if let Err(error) = self.report(&archive, self.status(), ship).await {
+            if let Err(error) = self.report(&archive, self.status(), ship, initial).await {
                 tracing::warn!(%error, "standby: cannot report to the leader");
             }
             // The timeout is the regular interval.
@@ -184,6 +198,7 @@ pub(crate) struct StandbyWatch {
     archive: Archive,
     log: StoreLog,
     pub options: ShipOptions,
+    pub settings: ShipSettings,
     /// The latest report of each standby, and its age at the given time.
     reports: BTreeMap<String, (Report, Duration, Instant)>,
     /// The last report of the leader's own directory, if it has been a standby.
@@ -191,11 +206,12 @@ pub(crate) struct StandbyWatch {
 }
 
 impl StandbyWatch {
-    pub(crate) fn new(log: StoreLog, options: ShipOptions) -> StandbyWatch {
+    pub(crate) fn new(log: StoreLog, options: ShipOptions, settings: ShipSettings) -> StandbyWatch {
         StandbyWatch {
-            archive: Archive::new(&options.segment_storage()),
+            archive: Archive::new(&options.segment_storage(settings)),
             log,
             options,
+            settings,
             reports: BTreeMap::new(),
             own_report: None,
         }
@@ -216,7 +232,9 @@ impl StandbyWatch {
             id,
             ..monitor.unpublished_status()
         };
-        monitor.report(&self.archive, status, &self.options).await
+        monitor
+            .report(&self.archive, status, &self.options, self.settings)
+            .await
     }
 
     /// Reads the reports, and publishes the standbys' states. Returns the reports with those states.
@@ -276,7 +294,7 @@ impl StandbyWatch {
             let replaces = |other: &Report| {
                 other.status.name == missing.status.name && other.written_ms > missing.written_ms
             };
-            let is_expired = u128::from(missing.status.silent_ms) > self.options.retention.as_millis();
+            let is_expired = u128::from(missing.status.silent_ms) > self.settings.retention().as_millis();
             if (is_expired || reports.iter().chain(&self.own_report).any(replaces))
                 && let Err(error) = self.archive.delete_in(REPORTS, &missing.status.id).await
             {

@@ -11,11 +11,12 @@ use tokio::sync::Notify;
 
 use crate::ShipOptions;
 use crate::archive::{Archive, Handover, Segment};
-use crate::directory::{Demotion, has_written, known_writer, note_epoch, writer};
+use crate::directory::{Demotion, has_written, known_writer, note_archive, note_epoch, writer};
 use crate::error::{Error, Result};
 use crate::follower::{Follower, review, time_text};
 use crate::leader::{AGAIN, Leader};
 use crate::reports::StandbyMonitor;
+use crate::settings::ShipSettings;
 use crate::switchover::FAST_POLL;
 
 /// The interval at which a standby logs its progress and checks whether the archive has later segments
@@ -80,17 +81,25 @@ impl Standby {
     /// Follows the log until it is this directory's turn, then takes over. If this directory wrote the last
     /// segment, that is immediately. Fails with `Refused` if the directory contains other data.
     pub async fn lead(self) -> Result<Leader> {
-        Archive::new(&self.ship.storage).probe().await?;
-        let archive = Archive::new(&self.ship.segment_storage());
+        let archive = Archive::new(&self.ship.storage);
+        archive.probe().await?;
         let (last, demotion) = (archive.last_segment().await?, Demotion::of(&self.path));
+        let settings = ShipSettings::resolve(&self.ship, last.as_ref());
+        let is_empty = last.is_none();
         let own = last.filter(|last| Some(&last.writer) == known_writer(&self.path).as_ref());
         // A demoted leader must claim the log before it opens its store, because its successor may be faster.
         if own
             .as_ref()
             .is_none_or(|own| demotion.is_some() && has_written(&self.path, own))
         {
-            let opened = Follower::open(archive, &self.path, &self.options).await;
+            let segments = Archive::new(&self.ship.segment_storage(settings));
+            let opened = Follower::open(segments, &self.path, &self.options).await;
             let mut follower = opened.map_err(|error| match error {
+                Error::Store(ilmenite_store::Error::Invalid(_)) if is_empty => Error::Refused(format!(
+                    "there is no log at {}, and {} has a store's data; correct --ship-to, or bring the archive back",
+                    archive.place(),
+                    self.path.display()
+                )),
                 Error::Store(ilmenite_store::Error::Invalid(reason)) => Error::Refused(format!(
                     "{reason}. This directory did not write the end of the archived log, so it may have \
                      commits that the log lacks. Move it away to start a standby"
@@ -99,14 +108,15 @@ impl Standby {
             })?;
             follower.known_segments = demotion.map_or(0, |demotion| demotion.next_segment);
             let id = writer(&self.path)?;
+            note_archive(&self.path, archive.place())?;
             tokio::select! {
                 followed = self.follow(&mut follower, &id, own.map(|own| own.epoch)) => followed?,
-                () = self.monitor.keep_reporting(&id, &self.ship) => {}
+                () = self.monitor.keep_reporting(&id, &self.ship, settings) => {}
             }
             follower.close().await?;
             fail::fail_point!("standby::closed");
         }
-        let leader = Leader::open(&self.path, self.options, &self.ship).await;
+        let leader = Leader::open_probed(&self.path, self.options, &self.ship).await;
         self.monitor.record_takeover();
         leader
     }
@@ -201,6 +211,7 @@ impl Standby {
                 .max(last.map_or(Timestamp::ZERO, |last| last.until));
             progress.caught_up_at = last.and(caught_up_at).or(progress.caught_up_at);
             progress.announced_at = announcing.map(|last| last.number);
+            progress.settings = last.map(|last| ShipSettings::resolve(&self.ship, Some(last)));
         });
         if announcing.is_some() {
             fail::fail_point!("standby::announced");
@@ -275,6 +286,7 @@ impl Standby {
                 // this node time to open its store.
                 lease_ms: lease.map(|lease| (lease + OPENING).as_millis() as u64),
                 handover: is_successor.then_some(Handover::Accepted),
+                settings: Some(ShipSettings::recorded(Some(last))),
             };
             // Check the archive's base backups (`review`) before taking over, because the leader may have
             // restarted the log after a gap, in which case a new base backup must be loaded first.

@@ -96,10 +96,10 @@ pub(crate) async fn serve(
             reply.map_err(|reason| ilmenite_store::Error::Invalid(format!("cannot switch over: {reason}")));
         if let (Ok(()), Ok(successor)) = (request.send(reply), successor) {
             tracing::warn!(successor = successor.status.name, "switching over to a standby");
-            if watch.options.sync && !successor.sync {
+            if watch.settings.sync && !successor.sync {
                 tracing::warn!("the new leader runs without --ship sync, so a failover can lose commits");
             }
-            if watch.options.lease.is_some() && !successor.has_lease {
+            if watch.settings.lease_ms.is_some() && !successor.has_lease {
                 tracing::warn!("the new leader runs without a lease, so there will be no automatic failover");
             }
             fail::fail_point!("switchover::prepared");
@@ -126,7 +126,8 @@ async fn prepare(
         let reports = timeout(STANDBY_TIMEOUT, watch.refresh()).await;
         let reports = reports.map_err(|_| "the log archive does not respond")?;
         let reports = reports.map_err(|error| error.to_string())?;
-        let lacks_log_bin = |report: &Report| watch.options.log_bin && !report.log_bin;
+        let has_binary_log = watch.options.has_binary_log.load(Ordering::SeqCst);
+        let lacks_log_bin = |report: &Report| has_binary_log && !report.log_bin;
         let is_ready = |report: &&Report| report.announced_at >= Some(first) && !lacks_log_bin(report);
         if let Some(ready) = reports.iter().find(is_ready) {
             let reported = timeout(STANDBY_TIMEOUT, watch.report_as_standby()).await;
@@ -143,7 +144,7 @@ async fn prepare(
                 let (name, error) = (&report.status.name, &report.status.last_error);
                 match (report.status.state, error) {
                     _ if lacks_log_bin(report) => {
-                        format!("{name} runs without --log-bin, and would delete the binary log")
+                        format!("{name} would delete the binary log; restart it with --log-bin")
                     }
                     (StandbyState::Failing, Some(error)) => format!("{name} is failing: {error}"),
                     (StandbyState::Following, _) => {
@@ -222,7 +223,7 @@ impl Leader {
     }
 
     async fn wait_for_claim(&self, successor: &str) -> Result<()> {
-        let archive = Archive::new(&self.options.segment_storage());
+        let archive = Archive::new(&self.options.segment_storage(self.settings));
         let claim = loop {
             match archive.segment(self.progress.next.load(Ordering::SeqCst)).await? {
                 Some((claim, _)) => break claim,

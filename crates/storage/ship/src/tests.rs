@@ -345,7 +345,7 @@ async fn unlogged_changes_trigger_a_new_base_backup() {
 async fn partitioned_leader_stops_before_the_standby_takes_over() {
     for sync in [false, true] {
         let mut world = ShippingFixture::new();
-        (world.ship.sync, world.ship.lease) = (sync, Some(Duration::from_secs(3)));
+        (world.ship.sync, world.ship.lease) = (Some(sync), Some(Duration::from_secs(3)));
         let leader = world.lead().await;
         put(&leader.store, "t1a", "shipped").await.unwrap();
         if !sync {
@@ -434,7 +434,7 @@ async fn restore_error_names_the_missing_or_corrupt_object() {
 #[tokio::test(flavor = "multi_thread")]
 async fn retention_deletes_old_data_and_keeps_recent_points_restorable() {
     let mut world = ShippingFixture::new();
-    world.ship.retention = Duration::from_secs(3);
+    world.ship.retention = Some(Duration::from_secs(3));
     let leader = world.lead().await;
     let (early, mut history) = (world.path("objects/log/00000000/0000000000000004"), Vec::new());
     // Count the base backups while the leader writes, because expiry is measured by the store's timestamps.
@@ -463,7 +463,7 @@ async fn retention_deletes_old_data_and_keeps_recent_points_restorable() {
 #[tokio::test(flavor = "multi_thread")]
 async fn time_of_a_base_backup_is_restorable_without_a_later_segment() {
     let mut world = ShippingFixture::new();
-    world.ship.retention = Duration::from_secs(1);
+    world.ship.retention = Some(Duration::from_secs(1));
     let leader = world.lead().await;
     put(&leader.store, "t1a", "last").await.unwrap();
     shipped(&leader).await;
@@ -489,7 +489,7 @@ async fn retention_keeps_data_that_a_restore_is_reading() {
     shipped(&leader).await;
     leader.close(Duration::from_secs(60)).await.unwrap();
     let first = world.objects("base").remove(0);
-    world.ship.retention = Duration::from_millis(200);
+    world.ship.retention = Some(Duration::from_millis(200));
 
     let (options, path, slow) = (options(), world.path("restored"), Faults::new());
     slow.add(Rule::always(Op::Get, Fault::Delay(Duration::from_millis(200))));
@@ -599,7 +599,7 @@ async fn missing_base_backup_is_rewritten() {
     let mut world = ShippingFixture::new();
     // The archive is checked every 17 seconds. The next regular base backup is due after 68 seconds, which is
     // longer than `until` waits.
-    world.ship.retention = Duration::from_secs(136);
+    world.ship.retention = Some(Duration::from_secs(136));
     let leader = world.lead().await;
     shipped(&leader).await;
     // A rename cannot collide with the leader's writes, as a recursive removal can.

@@ -262,13 +262,13 @@ async fn old_server_that_was_reopened_manually_is_the_only_writable_one() {
     pair.migrate(CUT_OVER, 0).await;
 
     pair.ilmenite.kill();
-    pair.ilmenite.set_args(&[]);
+    pair.ilmenite.set_args(&["--log-bin=false"]);
     let (status, printed) = output(pair.ilmenite.command(), 120).await;
     assert!(
-        status == Some(1) && printed.contains("start with --log-bin"),
+        status == Some(1) && printed.contains("start without --log-bin=false"),
         "{printed}"
     );
-    pair.ilmenite.set_args(&["--log-bin"]);
+    pair.ilmenite.set_args(&[]);
     pair.ilmenite.restart().await;
 
     let new = &mut pair.ilmenite.connect().await;

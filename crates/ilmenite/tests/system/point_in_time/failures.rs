@@ -47,12 +47,12 @@ async fn times_after_a_gap_are_refused_until_the_next_backup() {
             }
             "stop" => run(&mut conn, "STOP BACKUP LOGS").await,
             _ => {
-                for args in [&[][..], &["--log-bin"]] {
+                for args in [["--log-bin=false"], ["--log-bin"]] {
                     server.kill();
-                    server.set_args(args);
+                    server.set_args(&args);
                     server.restart().await;
                     conn = server.connect().await;
-                    if args.is_empty() {
+                    if args == ["--log-bin=false"] {
                         assert_eq!(status(&mut conn).await["State"], "Failing");
                         assert_refused(&mut conn, &start, "--log-bin").await;
                     }

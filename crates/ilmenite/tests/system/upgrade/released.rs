@@ -40,7 +40,9 @@ const IMPORTED: [(&str, usize); 2] = [("import_empty", 0), ("import_in_place", 1
 
 /// Returns a stopped server whose directory holds the unpacked fixture.
 pub(super) fn fixture(archive: &str, args: &[&str]) -> Server {
-    let mut server = Server::stopped(None, args);
+    // The data directories of the fixtures ship their log.
+    let ending = (!args.contains(&"--ship-to")).then_some("--ship=off");
+    let mut server = Server::stopped(None, &[args, ending.as_slice()].concat());
     server.set_zone("UTC");
     unpack(archive, server.dir());
     server

@@ -22,7 +22,7 @@ pub async fn check_start_without_log(store: &StoreRef) -> Result<()> {
     match replicating_job(store).await?.filter(|job| job.switch.is_reversed) {
         Some(MigrationJob { id, source, .. }) => Err(refused(format!(
             "migration {id} needs the binary log, because the old server {source} follows this server; start \
-             with --log-bin. To turn the log off, first end the migration with ilmenite migrate cancel"
+             without --log-bin=false. To turn the log off, first end the migration with ilmenite migrate cancel"
         ))),
         None => Ok(()),
     }

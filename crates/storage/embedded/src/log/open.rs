@@ -17,6 +17,17 @@ use crate::options::LogOptions;
 use ilmenite_fjall_internals::map_io;
 use ilmenite_store::{Error, LogShippingStatus, Result};
 
+/// Implements `EmbeddedOptions::refuses_logged_store`.
+pub(crate) fn check_unlogged(keyspaces: &Keyspaces) -> Result<()> {
+    match LogPosition::stored(keyspaces)? {
+        None => Ok(()),
+        Some(_) => Err(Error::Invalid(format!(
+            "{} belongs to a replication log",
+            keyspaces.path.display()
+        ))),
+    }
+}
+
 /// Opens the replication log and resumes it if possible. Without `options`, it invalidates the stored log
 /// position, because later changes will not be logged. In both cases, the directory stops being a replica.
 pub(crate) fn open(keyspaces: &Keyspaces, options: Option<LogOptions>) -> Result<Option<Log>> {

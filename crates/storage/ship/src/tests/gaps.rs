@@ -11,7 +11,7 @@ async fn missing_object_is_reported_and_a_new_base_backup_restores_the_present()
         let is_stopped = lost.contains("stopped");
         if !is_stopped {
             // The archive is then checked every two seconds.
-            world.ship.retention = Duration::from_secs(16);
+            world.ship.retention = Some(Duration::from_secs(16));
         }
         let mut leader = world.lead().await;
         let mut last = Timestamp::ZERO;

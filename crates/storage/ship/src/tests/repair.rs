@@ -72,7 +72,7 @@ async fn checksums_match_after_every_kind_of_change() {
 async fn standby_that_differs_gets_a_new_base_backup() {
     let mut world = ShippingFixture::new();
     // The archive is checked every 10 seconds, and the next regular base backup is due after 40.
-    world.ship.retention = Duration::from_secs(80);
+    world.ship.retention = Some(Duration::from_secs(80));
     let leader = world.lead().await;
     put(&leader.store, "t1a", "right").await.unwrap();
     replicate(&world, &leader).await;
@@ -161,7 +161,7 @@ async fn standby_keeps_its_data_until_a_new_base_backup_is_loaded() {
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_spool_needs_no_base_backup_if_the_archive_has_every_commit() {
     let mut world = ShippingFixture::new();
-    world.ship.sync = true;
+    world.ship.sync = Some(true);
     let leader = world.lead().await;
     put(&leader.store, "t1a", "before").await.unwrap();
     // These records follow the last batch.
@@ -185,7 +185,7 @@ async fn lost_spool_needs_no_base_backup_if_the_archive_has_every_commit() {
 async fn outage_of_the_archive_does_not_count_as_the_leaders_silence() {
     let mut world = ShippingFixture::new();
     let lease = Duration::from_secs(6);
-    world.ship.lease = Some(lease);
+    (world.ship.sync, world.ship.lease) = (Some(false), Some(lease));
     let leader = world.lead().await;
     shipped(&leader).await;
     let faults = Faults::new();

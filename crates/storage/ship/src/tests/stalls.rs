@@ -6,7 +6,7 @@ use super::*;
 async fn stalled_segment_write_neither_ends_the_lease_nor_starts_a_failover() {
     let mut world = ShippingFixture::new();
     let lease = Duration::from_secs(6);
-    world.ship.lease = Some(lease);
+    (world.ship.sync, world.ship.lease) = (Some(false), Some(lease));
     let leader = world.lead().await;
     shipped(&leader).await;
     let following = tokio::spawn(world.standby("second").lead());
@@ -25,7 +25,7 @@ async fn stalled_segment_write_neither_ends_the_lease_nor_starts_a_failover() {
 /// Opens a synchronous leader with one shipped row, and makes its object store reject writes.
 async fn cut_off(lease: Option<Duration>) -> (ShippingFixture, Leader) {
     let mut world = ShippingFixture::new();
-    (world.ship.sync, world.ship.lease) = (true, lease);
+    (world.ship.sync, world.ship.lease) = (Some(true), lease);
     let leader = world.lead().await;
     put(&leader.store, "t1a", "safe").await.unwrap();
     world
