@@ -104,6 +104,8 @@ pub struct FakeClusterState {
     pub scatters: Option<Vec<(u64, usize)>>,
     /// The leader of each `MultiIngest` that has reached one.
     pub ingest_leaders: Vec<u64>,
+    /// The version that the stores report, if it is not the one that they imitate.
+    pub version: Option<&'static str>,
 }
 
 pub type SharedClusterState = Arc<Mutex<FakeClusterState>>;

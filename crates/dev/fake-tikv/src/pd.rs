@@ -48,7 +48,7 @@ fn store_meta(world: &FakeClusterState, id: u64) -> metapb::Store {
     metapb::Store {
         id,
         address: world.stores[id as usize - 1].clone(),
-        version: "8.5.8".into(),
+        version: world.version.unwrap_or("8.5.8").into(),
         ..Default::default()
     }
 }

@@ -9,42 +9,15 @@ mod ranges;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
 
 use ilmenite_base::background;
 use ilmenite_boxed_async::boxed_async;
-use ilmenite_proto::tikvpb::tikv_client::TikvClient;
-use ilmenite_proto::{coprocessor, metapb};
-use ilmenite_store::{
-    CoprocessorKind, CoprocessorReply, CoprocessorRequest, CoprocessorStream, Error, Result,
-};
+use ilmenite_store::{CoprocessorReply, CoprocessorRequest, CoprocessorStream, Error, Result};
 use tokio_util::task::AbortOnDropHandle;
-use tonic::Code;
 
-use crate::channel::Dialer;
 use crate::cluster::Cluster;
-use crate::store_connections::is_row_store;
 use cursor::{Cursor, SharedRequest};
 use ranges::ScanRanges;
-
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Returns whether the stores have a coprocessor, which older releases of `ilmenite store` lack. Assumes that
-/// they do if the first store does not respond.
-pub(crate) async fn has_coprocessor(dialer: &Dialer, stores: &[metapb::Store]) -> bool {
-    let store = stores.iter().find(|store| is_row_store(store));
-    let Some(Ok(channel)) = store.map(|store| dialer.connect_lazy(&store.address)) else {
-        return true;
-    };
-    // The request names no region, so a store that has the service only returns a region error.
-    let probe = coprocessor::Request {
-        tp: CoprocessorKind::Checksum as i64,
-        start_ts: u64::MAX,
-        ..Default::default()
-    };
-    let answer = tokio::time::timeout(PROBE_TIMEOUT, TikvClient::new(channel).coprocessor(probe)).await;
-    !matches!(answer, Ok(Err(status)) if status.code() == Code::Unimplemented)
-}
 
 enum Slot {
     Idle(Box<Cursor>),

@@ -18,7 +18,7 @@ use ilmenite_store::{
 use crate::change_feed;
 use crate::channel::Dialer;
 use crate::cluster::Cluster;
-use crate::coprocessor::{TikvCoprocessorStream, has_coprocessor};
+use crate::coprocessor::TikvCoprocessorStream;
 use crate::gc::Gc;
 use crate::ingest::TikvIngest;
 use crate::lock::Engine;
@@ -27,7 +27,7 @@ use crate::pd::Pd;
 use crate::registry::Registry;
 use crate::resolve::ReadView;
 use crate::scan::TikvScan;
-use crate::version::{has_shared_locks, warn_about_old_stores};
+use crate::version::{check_ingests_are_safe, has_shared_locks};
 
 /// The maximum time that `close` waits for running commits and cleanups.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,6 +38,8 @@ pub struct TikvStore {
     gc: Arc<Gc>,
     has_coprocessor: Arc<AtomicBool>,
     is_replicated: bool,
+    /// Whether a store was too old for ingests when this client connected.
+    had_old_store: bool,
 }
 
 impl TikvStore {
@@ -64,12 +66,14 @@ impl TikvStore {
                     options.max_transaction_lock_bytes,
                     options.max_lock_bytes,
                 )),
-                cluster: Arc::new(Cluster::new(pd, dialer.clone(), options)),
+                cluster: Arc::new(Cluster::new(pd, dialer, options)),
             });
             let gc = Arc::new(Gc::new(engine.clone()));
             gc.refresh().await?;
-            warn_about_old_stores(&stores);
-            let has_coprocessor = Arc::new(AtomicBool::new(has_coprocessor(&dialer, &stores).await));
+            let unsafe_ingests = check_ingests_are_safe(&stores).err();
+            if let Some(error) = &unsafe_ingests {
+                tracing::warn!("{error}");
+            }
             engine.cluster.background.spawn(gc.clone().run());
             let is_replicated = stores.windows(2).any(|pair| pair[0].address != pair[1].address);
             if is_replicated && engine.cluster.options.gc {
@@ -78,8 +82,9 @@ impl TikvStore {
             Ok(TikvStore {
                 engine,
                 gc,
-                has_coprocessor,
+                has_coprocessor: Arc::new(AtomicBool::new(true)),
                 is_replicated,
+                had_old_store: unsafe_ingests.is_some(),
             })
         })
     }
@@ -286,6 +291,9 @@ impl Store for TikvStore {
 
     async fn ingest(&self, range: KeyRange, ts: Timestamp) -> Result<Box<dyn Ingest>> {
         self.cluster().check_open()?;
+        if self.had_old_store {
+            check_ingests_are_safe(&self.cluster().pd.stores().await?)?;
+        }
         Ok(Box::new(TikvIngest::open(self.engine.clone(), range, ts).await?))
     }
 

@@ -1,6 +1,7 @@
 //! Determines from the stores' versions whether ingests are safe and whether shared locks are available.
 
 use ilmenite_proto::metapb::Store;
+use ilmenite_store::{Error, Result};
 
 use crate::store_connections::is_row_store;
 
@@ -8,16 +9,17 @@ use crate::store_connections::is_row_store;
 /// races with foreground writes.
 const FIRST_SAFE: [u64; 3] = [8, 5, 8];
 
-pub(crate) fn warn_about_old_stores(stores: &[Store]) {
-    for store in stores {
-        if is_row_store(store) && is_too_old(&store.version) {
-            tracing::warn!(
-                store = store.id,
-                address = store.address,
-                version = store.version,
-                "TiKV before 8.5.8 can corrupt data when a schema change or import runs during writes; upgrade this store"
-            );
-        }
+/// Returns `Invalid` if an ingest could corrupt one of the stores.
+pub(crate) fn check_ingests_are_safe(stores: &[Store]) -> Result<()> {
+    match stores
+        .iter()
+        .find(|store| is_row_store(store) && is_too_old(&store.version))
+    {
+        Some(Store { address, version, .. }) => Err(Error::Invalid(format!(
+            "index builds, table rewrites, imports and restores need TiKV 8.5.8 or later, because they can corrupt \
+             data on older versions; upgrade the store {address}, which runs {version}"
+        ))),
+        None => Ok(()),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Tests the fallback for a store without a coprocessor, such as the fake and `ilmenite store` 0.1.0.
+//! Tests the fallback for a store without a coprocessor, such as the fake.
 
 use ilmenite_coprocessor::{Checksum, ChecksumStream};
 use ilmenite_fake_tikv::FakeCluster;

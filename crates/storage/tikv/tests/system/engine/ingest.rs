@@ -501,3 +501,18 @@ async fn import_errors_in_the_grpc_status_are_classified() {
     let full = ingest(&s, ts, &rows(10)).await.unwrap_err();
     assert!(matches!(full, Error::DiskFull(_)), "{full}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ingest_is_refused_until_an_unsafe_store_is_upgraded() {
+    let fake = FakeCluster::start(1).await;
+    fake.world.lock().version = Some("8.5.7");
+    let store = fake.connect().await;
+    let ts = store.ingest_timestamp().await.unwrap();
+    let refused = store.ingest(KeyRange::prefix(b"i"), ts).await.err();
+    assert!(
+        matches!(&refused, Some(Error::Invalid(text)) if text.contains("8.5.7")),
+        "{refused:?}"
+    );
+    fake.world.lock().version = None;
+    store.ingest(KeyRange::prefix(b"i"), ts).await.unwrap();
+}
