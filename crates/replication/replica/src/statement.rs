@@ -3,7 +3,9 @@
 
 use ilmenite_binlog::Query;
 use ilmenite_error::Result;
-use ilmenite_parser::{LexMode, Statement as Parsed, parse_single, sql};
+use ilmenite_parser::{
+    LexMode, SourceDialect, SourceToken, Statement as Parsed, parse_single, source_tokens, sql,
+};
 use ilmenite_store::Precondition;
 
 use crate::errors::{STATEMENT_FORMAT, permanent};
@@ -48,7 +50,7 @@ pub(crate) enum StatementKind {
 impl StatementKind {
     pub(crate) fn of(text: &[u8]) -> StatementKind {
         use StatementKind::*;
-        let (first, after_first) = next_word(text);
+        let (first, after_first) = next_word(without_prefixes(text));
         let (second, after_second) = next_word(after_first);
         match (&first[..], &second[..]) {
             (b"BEGIN", b"") => Begin,
@@ -65,6 +67,45 @@ impl StatementKind {
             _ => Other,
         }
     }
+}
+
+/// Returns the position of a statement's verb. MariaDB logs the prefixes `SET STATEMENT … FOR` and `ANALYZE` with
+/// the statement that they run.
+pub(crate) fn verb_position(tokens: &[SourceToken]) -> usize {
+    let is = |at: usize, word: &str| tokens.get(at).is_some_and(|token| token.is(word));
+    let mut at = 0;
+    while is(at, "SET") && is(at + 1, "STATEMENT") {
+        // A value can have FOR in parentheses, as in SUBSTRING.
+        let mut depth = 0;
+        let ends_prefix = |token: &SourceToken| {
+            depth += i32::from(token.is("(")) - i32::from(token.is(")"));
+            depth == 0 && token.is("FOR")
+        };
+        let Some(end) = tokens[at..].iter().position(ends_prefix) else {
+            return at;
+        };
+        at += end + 1;
+    }
+    let analyzed = at + if is(at + 1, "FORMAT") { 4 } else { 1 };
+    let writes = ["UPDATE", "DELETE", "INSERT", "REPLACE"]
+        .iter()
+        .any(|verb| is(analyzed, verb));
+    if is(at, "ANALYZE") && writes { analyzed } else { at }
+}
+
+/// Returns a statement's text from its verb on.
+fn without_prefixes(text: &[u8]) -> &[u8] {
+    // Most statements are BEGIN or COMMIT, which are not worth tokenizing.
+    if !matches!(&next_word(text).0[..], b"SET" | b"ANALYZE") {
+        return text;
+    }
+    let mode = LexMode {
+        source: Some(SourceDialect::Mariadb),
+        ..LexMode::default()
+    };
+    let tokens = source_tokens(text, mode);
+    let verb = tokens.get(verb_position(&tokens));
+    verb.map_or(text, |verb| &text[verb.range.start..])
 }
 
 /// Returns the next keyword in uppercase and the text after it. Comments are skipped, but the contents of an
@@ -155,7 +196,10 @@ fn dml_tables(query: &Query) -> Option<DmlTables> {
         (database.clone(), table.name.clone())
     };
     let mut named = Vec::new();
-    let written = match parse_single(&query.text, LexMode::default()).ok()?.statement {
+    let written = match parse_single(without_prefixes(&query.text), LexMode::default())
+        .ok()?
+        .statement
+    {
         Parsed::LoadData(load) => vec![qualified(&load.table)],
         Parsed::Query(statement) => {
             sql::walk_relations(&*statement, &mut |table| named.push(qualified(&table.name)));
@@ -187,6 +231,23 @@ mod tests {
             ("/* app */ -- x\n insert into t values (1)", Dml),
             ("/* INSERT */ /*!40000 ALTER TABLE t DISABLE KEYS */", Other),
             ("/* never closed", Other),
+            ("SET STATEMENT max_statement_time=60 FOR UPDATE t SET a = 1", Dml),
+            (
+                "set statement a='x for y', b=MID('1' FROM 1 FOR 1) for SET STATEMENT c=1 FOR delete from t",
+                Dml,
+            ),
+            (
+                "/*M!100102 SET STATEMENT a=1 FOR */ REPLACE INTO t VALUES (1)",
+                Dml,
+            ),
+            (
+                "SET STATEMENT a=1 FOR ANALYZE FORMAT=JSON UPDATE t SET a = 1",
+                Dml,
+            ),
+            ("ANALYZE DELETE FROM t", Dml),
+            ("ANALYZE TABLE t", Other),
+            ("SET STATEMENT a=1 FOR ALTER TABLE t FORCE", Other),
+            ("SET PASSWORD FOR `update` = 'x'", Other),
         ] {
             assert_eq!(StatementKind::of(text.as_bytes()), kind, "{text}");
         }
@@ -207,6 +268,11 @@ mod tests {
             ("DELETE FROM t", false),
             ("SELECT percona.f()", false),
             ("INSERT INTO", false),
+            (
+                "SET STATEMENT a=60 FOR INSERT INTO mysql.rds_heartbeat2 VALUES (1, 2)",
+                true,
+            ),
+            ("SET STATEMENT a=60 FOR UPDATE t SET a = 1", false),
         ] {
             let query = Query {
                 database: "shop".into(),

@@ -6,6 +6,7 @@ use ilmenite_types::Collation;
 use mysql_async::prelude::Queryable;
 
 use super::fixture::{ServerPair, run_all};
+use crate::support::replication::{follow, stop_reason};
 use crate::support::{error, rows, run, value};
 
 const CONTRACTIONS: &str =
@@ -150,4 +151,27 @@ async fn geometry_column_that_cannot_be_read_is_not_taken_for_an_empty_one() {
         printed.contains("obstacle: shop.t.p: the source does not show"),
         "{printed}"
     );
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn row_change_behind_set_statement_is_judged_by_its_table() {
+    let pair = start().await;
+    let (mut old, mut new) = (pair.connect_mysql().await, pair.ilmenite.connect().await);
+    run_all(
+        &mut old,
+        &[
+            "CREATE TABLE mysql.heartbeat (id INT)",
+            "RESET MASTER",
+            "SET STATEMENT binlog_format = 'STATEMENT' FOR INSERT INTO mysql.heartbeat VALUES (1)",
+            "CREATE DATABASE shop",
+            "CREATE TABLE shop.t (id INT PRIMARY KEY)",
+            "USE mysql",
+            "SET STATEMENT binlog_format = 'STATEMENT' FOR INSERT INTO shop.t VALUES (1)",
+        ],
+    )
+    .await;
+    follow(&mut new, pair.mysql.port()).await;
+    let reason = stop_reason(&mut new).await;
+    assert!(reason.contains("a statement on shop.t"), "{reason}");
 }

@@ -31,7 +31,7 @@ pub fn has_program(view: &SchemaView, kind: &str, database: &str, name: &str) ->
 
 impl Follower<'_> {
     pub(super) async fn follow_program(&self, program: &SourceObject) -> Result<()> {
-        if !self.follows_object(program) {
+        if !self.follows_object(program) || self.skips_other_table(&program.database, &program.table).await? {
             return Ok(());
         }
         let id = format!("{}/0", self.statement.id);

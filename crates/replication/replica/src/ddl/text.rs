@@ -8,6 +8,7 @@ use ilmenite_types::Collation;
 use super::cannot_follow;
 use super::collations::substitute_collations;
 use super::settings::SourceSettings;
+use crate::statement::verb_position;
 
 /// A statement of the source in UTF-8.
 pub(super) struct SourceText {
@@ -41,11 +42,7 @@ impl SourceText {
             None => sent.to_vec(),
         };
         let mut tokens = source_tokens(&decoded, mode);
-        if matches!(&tokens[..], [first, second, ..] if first.is("SET") && second.is("STATEMENT"))
-            && let Some(at) = tokens.iter().position(|token| token.is("FOR"))
-        {
-            tokens.drain(..=at);
-        }
+        tokens.drain(..verb_position(&tokens));
         let (parsed, clauses) = parse_source(&decoded, mode);
         let mut losses = Vec::new();
         if clauses.is_encrypted {
