@@ -11,5 +11,6 @@ mod mariadb;
 mod repair;
 mod status;
 mod switches;
+mod type_changes;
 mod verification;
 mod way_back;

@@ -13,7 +13,7 @@ const CONTRACTIONS: &str =
     include_str!("../../../../foundation/types/src/collation/weights/uca_14_0_0_contractions.txt");
 
 /// Starts a MariaDB with the default collation of version 11.8.
-async fn start() -> ServerPair {
+pub(super) async fn start() -> ServerPair {
     let options = [
         "--log-bin=binlog",
         "--binlog-format=ROW",

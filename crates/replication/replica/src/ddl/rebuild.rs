@@ -17,7 +17,7 @@ use ilmenite_session::SessionContext;
 use ilmenite_session::statement::{DiscardSink, run_query_or_dml};
 use ilmenite_types::{FieldFlags, TypeCode};
 
-use super::conversion::converted;
+use super::conversion::{converted, differs_in_mariadb, unreproducible};
 use super::settings::is_substitute;
 use super::steps::ENGINE_OPTION;
 use super::{Follower, cannot_follow};
@@ -84,10 +84,8 @@ impl Follower<'_> {
                 }
                 // The source combines a TIME with the statement's date.
                 let dates_a_time = was.tp == TypeCode::Duration && is_date;
-                // Online changes convert as MySQL does.
-                let is_unknown =
-                    self.settings.is_mariadb() && converted(&name, was, is, &self.settings).is_none();
-                (truncates || dates_a_time || is_unknown).then(|| format!("{name} IS NOT NULL"))
+                let differs = self.settings.is_mariadb() && differs_in_mariadb(was, is, &self.settings);
+                (truncates || dates_a_time || differs).then(|| format!("{name} IS NOT NULL"))
             }
             _ => None,
         };
@@ -160,9 +158,7 @@ impl Follower<'_> {
         let value = match converted(&name, was, is, &self.settings) {
             Some(value) => value,
             None if self.has_row(table, &format!("{name} IS NOT NULL")).await? => {
-                return Err(cannot_follow(format!(
-                    "The source's conversion of column {name} cannot be reproduced. Copy table {table} again"
-                )));
+                return Err(unreproducible(&name, table));
             }
             None => name,
         };

@@ -76,13 +76,9 @@ impl Follower<'_> {
         let Ddl::AlterTable { table, actions, .. } = step else {
             return Ok(());
         };
-        let copying_words: [&[&str]; 3] = [
-            &["ALGORITHM", "=", "COPY"],
-            &["ALGORITHM", "COPY"],
-            &["DEFAULT", "("],
-        ];
-        let may_copy =
-            !actions.iter().all(runs_in_place) || copying_words.iter().any(|words| self.text.contains(words));
+        let may_copy = !actions.iter().all(runs_in_place)
+            || self.text.requests_copy()
+            || self.text.contains(&["DEFAULT", "("]);
         // The source logs the zone only if the statement has used it.
         let has_used_zone = self.statement.query.status.time_zone.is_some();
         let zone = self

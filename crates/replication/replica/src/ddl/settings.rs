@@ -107,6 +107,10 @@ impl SourceSettings {
             || (self.is_mariadb() && !self.has_mode("TIME_ROUND_FRACTIONAL"))
     }
 
+    pub(super) fn is_strict(&self) -> bool {
+        self.has_mode("STRICT_TRANS_TABLES") || self.has_mode("STRICT_ALL_TABLES")
+    }
+
     pub(super) fn lex_mode(&self) -> LexMode {
         LexMode {
             ansi_quotes: self.has_mode("ANSI_QUOTES"),

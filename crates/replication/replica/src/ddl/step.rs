@@ -171,6 +171,7 @@ impl Follower<'_> {
         actions: &[AlterAction],
     ) -> Result<()> {
         self.check_empty_members(name, table, actions).await?;
+        self.check_conversions(name, table, actions).await?;
         self.check_repeated_times(name, table, actions).await?;
         self.check_certain(name, table, actions).await?;
         let background = self.background_indexes(name, actions);

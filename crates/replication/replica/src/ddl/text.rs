@@ -77,6 +77,10 @@ impl SourceText {
         self.has_at(0, words)
     }
 
+    pub(super) fn requests_copy(&self) -> bool {
+        self.contains(&["ALGORITHM", "=", "COPY"]) || self.contains(&["ALGORITHM", "COPY"])
+    }
+
     pub(super) fn contains(&self, words: &[&str]) -> bool {
         (0..self.tokens.len()).any(|at| self.has_at(at, words))
     }

@@ -1,5 +1,6 @@
 //! Refuses the changes whose result depends on something that the source does not log, so that a migration copies
-//! the table again. A plain replica cannot do that, and makes the most likely change instead.
+//! the table again. A plain replica cannot do that. It stops if its rows could differ, and otherwise makes the most
+//! likely change.
 
 use ilmenite_alter::schema::begin_alter;
 use ilmenite_alter::{AlterAction, TableName};
@@ -20,6 +21,12 @@ impl Follower<'_> {
         table: &TableInfo,
         actions: &[AlterAction],
     ) -> Result<()> {
+        if actions.iter().any(|action| self.fills_unpredictably(action)) && self.has_row(name, "TRUE").await?
+        {
+            return Err(cannot_follow(format!(
+                "The values that the source gave the new column are unknown. Copy table {name} again"
+            )));
+        }
         if !self.statement.can_copy || self.settings.flavor == Flavor::Ilmenite {
             return Ok(());
         }
@@ -57,12 +64,6 @@ impl Follower<'_> {
                 }
             }
             _ => {}
-        }
-        if actions.iter().any(|action| self.fills_unpredictably(action)) && self.has_row(name, "TRUE").await?
-        {
-            return Err(cannot_follow(
-                "The values that the source gave the new column are unknown",
-            ));
         }
         Ok(())
     }
