@@ -58,7 +58,7 @@ mod way_back;
 
 pub use commands::execute;
 pub use context::{LocalRows, LocalSession, SessionFactory};
-pub use records::end_after_restore;
+pub use records::{end_after_restore, seal_stored_urls};
 pub use service::start;
 pub use switch::startup::{check_start_without_log, close_if_reopened};
 pub use way_back::check_on_old_server;

@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use ilmenite_catalog::Catalog;
 use ilmenite_error::{Error, Result};
 use ilmenite_session::NodeServices;
 use ilmenite_session::secrets::{self, SealedSecret, SecretKind};
 use ilmenite_store::rows::{self, RowError, StoredMetadataRow};
-use ilmenite_store::{Check, CommitOptions, KeyRange, ScanOptions, StoreRef, Transaction, TxnMode};
+use ilmenite_store::{Check, CommitOptions, KeyRange, ScanOptions, StoreRef, Transaction, TxnMode, run_txn};
 
 use crate::job::{MigrationJob, Phase, refused};
 use crate::object::{ACCOUNT, MigrationObject, VIEW};
@@ -91,7 +92,36 @@ pub(crate) fn no_such_job(id: u64) -> Error {
 pub(crate) async fn url(services: &NodeServices, id: u64) -> Result<Option<String>> {
     let url = services.store.newest(&url_key(id)).await?;
     let url = url.ok_or_else(|| refused(format!("migration {id} has ended")))?;
-    secrets::reveal(services, &String::from_utf8_lossy(&url)).await
+    let url = String::from_utf8_lossy(&url).into_owned();
+    match secrets::is_sealed(&url) || has_password(&url) {
+        true => secrets::reveal(services, &url).await,
+        false => Ok(Some(url)),
+    }
+}
+
+/// Encrypts the URLs whose passwords an earlier release has stored in clear. Call it before any job runs.
+pub async fn seal_stored_urls(services: &NodeServices) -> Result<()> {
+    let is_in_clear = |url: &str| !secrets::is_sealed(url) && has_password(url);
+    for id in jobs(&services.store).await?.iter().map(|row| row.value.id) {
+        let stored = services.store.newest(&url_key(id)).await?;
+        let Some(stored) = stored.filter(|url| is_in_clear(&String::from_utf8_lossy(url))) else {
+            continue;
+        };
+        let sealed = URLS.seal(services, &String::from_utf8_lossy(&stored))?;
+        run_txn(&services.store, services.catalog.commit_options()?, |txn| {
+            let (stored, text) = (stored.clone(), sealed.text.clone());
+            Box::pin(async move {
+                // Another node may have been faster.
+                if txn.get(&url_key(id)).await? == Some(stored) {
+                    txn.put(url_key(id), text, Check::Unchanged)?;
+                    Catalog::touch_settings(txn)?;
+                }
+                Ok::<_, Error>(())
+            })
+        })
+        .await?;
+    }
+    Ok(())
 }
 
 /// Stores the source's URL, encrypted if it has a password. The result must be retained until `txn` has

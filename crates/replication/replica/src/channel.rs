@@ -126,6 +126,20 @@ impl Channel {
         crate::ddl::reset(&self.engine).await
     }
 
+    /// Encrypts a password that an earlier release has stored in clear.
+    pub(crate) async fn seal_stored_password(&self) -> Result<()> {
+        match State::read(&self.engine.store)
+            .await?
+            .config
+            .options
+            .password
+            .is_in_clear()
+        {
+            true => self.update(None, &|_, _| Ok(())).await,
+            false => Ok(()),
+        }
+    }
+
     /// Returns the configuration, or `None` if no source is configured.
     pub async fn config(&self) -> Result<Option<ChannelConfig>> {
         let state = State::read(&self.engine.store).await?;
@@ -210,10 +224,10 @@ impl Channel {
         let before = State::read_at(&self.engine.store, txn.start_ts()).await?;
         let (mut config, mut progress) = (before.config.clone(), before.progress.clone());
         change(&mut config, &mut progress)?;
+        let _sealed = config.options.password.seal(&self.engine)?;
         if config == before.config && progress == before.progress {
             return Ok(());
         }
-        let _sealed = config.options.password.seal(&self.engine)?;
         if config == ChannelConfig::default() {
             txn.delete(CHANNEL_KEY, Check::Unchanged)?;
         } else {

@@ -32,9 +32,13 @@ impl Password {
         Password(password)
     }
 
+    pub(crate) fn is_in_clear(&self) -> bool {
+        !self.0.is_empty() && !secrets::is_sealed(&self.0)
+    }
+
     /// Encrypts the password if it is in clear. The result must be retained until the password is committed.
     pub(crate) fn seal(&mut self, services: &NodeServices) -> Result<Option<SealedSecret>> {
-        if self.0.is_empty() || secrets::is_sealed(&self.0) {
+        if !self.is_in_clear() {
             return Ok(None);
         }
         let sealed = PASSWORDS.seal(services, &self.0)?;
@@ -44,6 +48,9 @@ impl Password {
 
     /// Returns the password in clear, or fails if its key is lost.
     pub async fn reveal(&self, services: &NodeServices) -> Result<String> {
+        if self.0.is_empty() {
+            return Ok(String::new());
+        }
         let lost = "no running node has the key of the source's password, as happens on a standby or after a \
                     restore; give the password again with CHANGE REPLICATION SOURCE TO SOURCE_PASSWORD and \
                     START REPLICA, or for a migration, by running ilmenite migrate with its URL again";

@@ -43,6 +43,7 @@ static RUNTIME: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
 /// Makes the followed tables read-only on this node, and starts the service.
 pub async fn start(engine: &Arc<NodeServices>, translator: Arc<dyn StatementTranslator>) -> Result<()> {
     engine.followed.watch(followed_tables).await?;
+    Channel::new(engine).seal_stored_password().await?;
     crate::password::PASSWORDS.maintain_keys(engine);
     let (catalog, stop) = (engine.catalog.clone(), engine.stopped());
     let mut service = Service {

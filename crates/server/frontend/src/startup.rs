@@ -24,6 +24,7 @@ pub fn open(config: NodeServicesConfig) -> BoxFuture<'static, Result<Arc<NodeSer
         services.programs.get_or_init(|| Arc::new(ProgramRunner));
         if role == NodeRole::Sql {
             ilmenite_replica::start(&services, Arc::new(SourceTranslator)).await?;
+            ilmenite_migrate::seal_stored_urls(&services).await?;
             ilmenite_migrate::close_if_reopened(&services, Arc::new(InternalSessions)).await?;
             ilmenite_migrate::start(&services, Arc::new(InternalSessions));
         }

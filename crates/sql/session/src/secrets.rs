@@ -60,12 +60,9 @@ pub fn is_sealed(stored: &str) -> bool {
     parts(stored).is_some()
 }
 
-/// Decrypts a stored secret. Returns `None` if no running node has its key. A secret that is not sealed, as
-/// in rows of earlier versions, is returned unchanged.
+/// Decrypts a stored secret. Returns `None` if no running node has its key.
 pub async fn reveal(services: &NodeServices, stored: &str) -> Result<Option<String>> {
-    let Some((name, ciphertext)) = parts(stored) else {
-        return Ok(Some(stored.to_owned()));
-    };
+    let (name, ciphertext) = parts(stored).ok_or_else(|| Error::bug("a stored secret is not encrypted"))?;
     let key = match services.keys.read(name)? {
         Some(key) => Some(key),
         None => exchange::fetch(services, name).await?,

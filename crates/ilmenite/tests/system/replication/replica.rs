@@ -377,9 +377,6 @@ async fn the_source_is_verified_and_its_password_is_never_shown() {
         .pass(Some(SECRET))
         .db_name(None::<String>);
     let mut guest = source.connect_with(guest).await;
-    assert!(replica_status(&mut guest).await.is_empty());
-    let configure = "CHANGE REPLICATION SOURCE TO SOURCE_HOST = '127.0.0.1'";
-    run(&mut source.connect().await, configure).await;
     for statement in [
         "SHOW REPLICA STATUS",
         "START REPLICA",

@@ -14,7 +14,9 @@ use super::released::{
 };
 use crate::support::replication::{assert_same_rows, catch_up, follow};
 use crate::support::upgrade::{texts, unpack};
-use crate::support::{Server, admin_check, binary, code, job, number, output, rows, run, wait_until};
+use crate::support::{
+    Server, admin_check, binary, code, files_below, job, number, output, rows, run, wait_until,
+};
 
 /// The tables of the database `library` that both the main data directory and the migration's source have.
 const TABLES: [&str; 4] = ["books", "branches", "audit", "ticks"];
@@ -150,6 +152,13 @@ async fn migration_state(target: &Server) -> String {
 
 async fn finish_migration(archive: &str, state: &str) {
     let (source, target) = start_migration(archive, state).await;
+    let keys = files_below(&target.data_dir().join("secret-keys"));
+    for kind in ["migration-", "replica-"] {
+        let has_key = keys
+            .iter()
+            .any(|key| key.file_name().unwrap().to_string_lossy().starts_with(kind));
+        assert!(has_key, "the password is in clear: {keys:?}");
+    }
     let (old, new) = (&mut source.connect().await, &mut target.connect().await);
     run(old, "USE library").await;
     run(new, "USE library").await;

@@ -26,11 +26,8 @@ pub(crate) async fn run(
             other_channel,
             filter,
         } => {
+            ctx.privileges.check_replication_client()?;
             let status = channel.status().await?.filter(|_| !other_channel);
-            // The empty result needs no privilege, because clients without one rely on it.
-            if status.is_some() {
-                ctx.privileges.check_replication_client()?;
-            }
             let mut rows = status_rows(status.as_ref(), *old_names);
             apply_filter(ctx, &mut rows, filter.as_ref())?;
             return rows.send(sink).await;
