@@ -16,7 +16,7 @@ pub(crate) use apply::{ApplyArgs, run as apply};
 pub(crate) use connection::ClientArgs;
 pub(crate) use explain::{ExplainArgs, run as explain};
 pub(crate) use jobs::{JobsArgs, run as jobs};
-pub(crate) use migrate::{MigrateArgs, StartArgs, run as migrate, run_take_over_command};
+pub(crate) use migrate::{MigrateArgs, StartArgs, run as migrate, take_over};
 pub(crate) use transfer::{BackupArgs, ExportArgs, ImportArgs, RestoreArgs, backup, export, import, restore};
 
 pub(crate) async fn switch_over(server: ClientArgs) -> Result<(), String> {

@@ -148,7 +148,7 @@ enum Command {
     /// done, and the server keeps applying the source's changes. Exits with code 1 if any object is missing or
     /// differs from the source.
     Migrate(client::MigrateArgs),
-    /// Alias of migrate that implies --relay, unless --follow is given
+    /// Migrate databases through this machine, like migrate --relay, unless --follow is given
     TakeOver(client::StartArgs),
     /// Make a standby the leader, and the leader a standby, without losing a commit
     ///
@@ -252,7 +252,7 @@ fn main() -> ExitCode {
         Command::Import(args) => runtime.block_on(client::import(args)),
         Command::Export(args) => runtime.block_on(client::export(args)),
         Command::Migrate(args) => runtime.block_on(client::migrate(args)),
-        Command::TakeOver(args) => runtime.block_on(client::run_take_over_command(args)),
+        Command::TakeOver(args) => runtime.block_on(client::take_over(args)),
         Command::Switchover(server) => runtime.block_on(client::switch_over(server)),
         Command::Demo(args) => runtime.block_on(demo::run(args)),
         Command::Completions { shell } => completions(shell),

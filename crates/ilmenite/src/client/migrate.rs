@@ -1,4 +1,4 @@
-//! `ilmenite migrate` and its alias `take-over`: starts and controls migration jobs, which run on the server.
+//! `ilmenite migrate` and `ilmenite take-over`: starts and controls migration jobs, which run on the server.
 //!
 //! Each command sends one ADMIN statement, and then uses `watch` to follow the job until that statement has
 //! had its effect. Interrupting a command does not affect the job.
@@ -51,8 +51,9 @@ pub(crate) struct MigrateArgs {
 /// name of a subcommand.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct StartArgs {
-    /// Source server: mysql://USER:PASSWORD@HOST:PORT. For TLS, add ?require_ssl=true, or ?ssl_ca=PATH with a
-    /// file on the target server. Prefer the environment variable if the URL contains a password
+    /// Source server: mysql://USER:PASSWORD@HOST:PORT. TLS is used if the source offers it. To require TLS
+    /// and verify the certificate, add ?require_ssl=true, or ?ssl_ca=PATH with a file on the target server.
+    /// Prefer the environment variable if the URL contains a password
     #[arg(
         long,
         env = "ILMENITE_FROM",
@@ -101,7 +102,8 @@ pub(crate) struct StartArgs {
 enum Action {
     /// Show the state, progress and lag of migrations
     ///
-    /// Exits with code 1 if a migration has stopped, or if its replication is stopped or disconnected.
+    /// Exits with code 1 if a migration has stopped, if its replication is stopped or disconnected, or if an
+    /// object is not migrated or differs.
     Status {
         /// Print the list again whenever it changes, until interrupted
         #[arg(long)]
@@ -214,8 +216,7 @@ pub(crate) async fn run(args: MigrateArgs) -> Result<(), String> {
     }
 }
 
-/// Runs `ilmenite take-over`, whose URL has always been resolved on the client's machine.
-pub(crate) async fn run_take_over_command(args: StartArgs) -> Result<(), String> {
+pub(crate) async fn take_over(args: StartArgs) -> Result<(), String> {
     let relay = !args.follow;
     start(StartArgs { relay, ..args }).await
 }

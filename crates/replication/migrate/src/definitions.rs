@@ -1,5 +1,8 @@
 //! Lists the source's objects, and creates its databases, tables and views on this server.
 
+use std::collections::BTreeMap;
+
+use ilmenite_catalog::SchemaView;
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{LexMode, SourceTokenKind, source_tokens};
 use mysql_async::{Conn, Row};
@@ -43,6 +46,31 @@ pub(crate) async fn list(source: &mut Conn, databases: &[String]) -> Result<Vec<
         }
     }
     Ok(objects)
+}
+
+/// Marks all but one of the tables and views whose names differ only in case as failed. The one that `view` has is
+/// preferred, so that a copy is never replaced with another table.
+pub(crate) fn fail_case_duplicates(objects: &mut [MigrationObject], view: &SchemaView) {
+    let mut tables = Vec::from_iter(
+        objects
+            .iter_mut()
+            .filter(|object| [TABLE, VIEW, SEQUENCE].contains(&object.kind.as_str())),
+    );
+    tables.sort_by_key(|table| {
+        let local = view.table(&table.name.database, &table.name.name);
+        local.is_none_or(|local| local.name.original != table.name.name)
+    });
+    let mut migrated = BTreeMap::new();
+    for table in tables {
+        let first = migrated
+            .entry(table.name.key())
+            .or_insert_with(|| table.name.clone());
+        if *first != table.name {
+            table.fail(&format!(
+                "its name differs from {first} only in case; rename or drop it on the source"
+            ));
+        }
+    }
 }
 
 /// Returns the row of a SHOW CREATE statement, whose second column is the definition.

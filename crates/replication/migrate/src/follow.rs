@@ -55,12 +55,16 @@ pub(crate) async fn discard_copy(run: &Run) -> Result<()> {
 
 /// Returns the filter that follows the job's databases, without the tables that were not migrated.
 pub(crate) fn filter(context: &JobContext, objects: &[MigrationObject]) -> Filter {
-    let absent = objects
-        .iter()
-        .filter(|object| object.has_rows() && object.state == ObjectState::Failed);
+    let tables = objects.iter().filter(|object| object.has_rows());
+    let (mut absent, present): (Vec<_>, Vec<_>) =
+        tables.partition(|table| table.state == ObjectState::Failed);
+    // The filter ignores case, so it must not exclude a migrated table along with an absent one.
+    let present = BTreeSet::from_iter(present.iter().map(|table| table.name.key()));
+    absent.retain(|table| !present.contains(&table.name.key()));
     Filter {
         do_databases: context.request.databases.clone(),
         ignore_tables: absent
+            .iter()
             .map(|table| (table.name.database.clone(), table.name.name.clone()))
             .collect(),
         ..Filter::default()
@@ -94,6 +98,7 @@ pub(crate) async fn prepare(run: &Run) -> Result<()> {
     fail::fail_point!("migrate::start_read");
     // The definitions are read after G0, so the log has every later change.
     let mut objects = definitions::list(&mut creator.source, &context.request.databases).await?;
+    definitions::fail_case_duplicates(&mut objects, &context.services.catalog.view());
     // Only MySQL's GTID set, and any position of Ilmenite, is known to contain only visible transactions.
     let is_visible = match context.source.flavor {
         Flavor::MySql => info.gtid_mode,

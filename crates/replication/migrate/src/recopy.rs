@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ilmenite_error::Result;
-use ilmenite_replica::{TableKey, Threads, add_connected};
+use ilmenite_replica::{SKIPPED_TABLE, TableKey, Threads, add_connected};
 use mysql_async::Conn;
 
 use crate::context::JobContext;
@@ -173,9 +173,11 @@ async fn prepare(run: &Run, job: &MigrationJob) -> Result<()> {
     })
     .await?;
 
+    let before = context.services.catalog.view();
     drop_tables(run, &tables).await?;
     let mut objects = definitions::list(&mut creator.source, &context.request.databases).await?;
     objects.retain(|object| is_record_of(object, &tables));
+    definitions::fail_case_duplicates(&mut objects, &before);
     crate::sequences::create(run, &mut creator, &mut objects).await?;
     follow::create_tables(run, &mut creator, &mut objects, false).await?;
     follow::create_views(context, &mut creator, &mut objects).await?;
@@ -225,7 +227,7 @@ async fn drop_tables(run: &Run, tables: &BTreeSet<TableKey>) -> Result<()> {
     }
     let mut skipped = services.ddl.skipped_objects().await?;
     skipped.retain(|object| {
-        let table = if object.kind == "VIEW" {
+        let table = if ["VIEW", SKIPPED_TABLE].contains(&object.kind.as_str()) {
             &object.name
         } else {
             &object.table

@@ -7,7 +7,9 @@ use std::time::Duration;
 use ilmenite_base::RetryPolicy;
 use ilmenite_error::Result;
 pub(crate) use ilmenite_replica::source_error;
-use ilmenite_replica::{Password, Position, SourceOptions, TlsMode, TlsOptions, source_position};
+use ilmenite_replica::{
+    Password, Position, SourceConnector, SourceOptions, TlsMode, TlsOptions, source_position,
+};
 use mysql_async::prelude::{ColumnIndex, Queryable};
 use mysql_async::{Conn, Opts, OptsBuilder, Row};
 use serde::{Deserialize, Serialize};
@@ -52,8 +54,8 @@ pub(crate) enum Flavor {
 
 #[derive(Clone)]
 pub(crate) struct SourceServer {
-    /// The connection options, or `None` if the stored URL cannot be decrypted.
-    opts: Option<Opts>,
+    /// `None` if the stored URL cannot be decrypted.
+    connector: Option<SourceConnector>,
     /// The source as `host:port`, or the path of its Unix socket.
     pub address: String,
     /// The path of the PEM file that verifies the source's certificate, or empty.
@@ -68,7 +70,7 @@ impl SourceServer {
         match url {
             Some(url) => SourceServer::new(url, job.relay, job.flavor, job.version),
             None => Ok(SourceServer {
-                opts: None,
+                connector: None,
                 address: job.source.clone(),
                 ca: String::new(),
                 flavor: job.flavor,
@@ -77,8 +79,8 @@ impl SourceServer {
         }
     }
 
-    fn opts(&self) -> Result<&Opts> {
-        self.opts.as_ref().ok_or_else(|| refused(URL_LOST))
+    fn connector(&self) -> Result<&SourceConnector> {
+        self.connector.as_ref().ok_or_else(|| refused(URL_LOST))
     }
 
     pub(crate) fn new(
@@ -127,7 +129,10 @@ impl SourceServer {
             },
         );
         Ok(SourceServer {
-            opts: Some(opts.tcp_keepalive(keepalive).ssl_opts(tls).into()),
+            connector: Some(SourceConnector::new(
+                opts.tcp_keepalive(keepalive).ssl_opts(tls).into(),
+                &url,
+            )),
             address,
             ca,
             flavor,
@@ -161,7 +166,7 @@ impl SourceServer {
 
     pub(crate) async fn connect(&self) -> Result<Conn> {
         let connecting = async {
-            let mut conn = Conn::new(self.opts()?.clone()).await.map_err(source_error)?;
+            let mut conn = self.connector()?.connect().await?;
             for sql in SETTINGS {
                 execute(&mut conn, sql).await?;
             }
@@ -206,13 +211,16 @@ impl SourceServer {
 
     /// Returns the options with which the replica connects to the same server.
     pub(crate) fn channel_options(&self, auto_position: bool) -> Result<SourceOptions> {
-        let opts = self.opts()?;
+        let SourceConnector {
+            opts, forbids_tls, ..
+        } = self.connector()?;
         if opts.socket().is_some() {
             return Err(refused(
                 "a source can be followed only over TCP; remove socket from its URL",
             ));
         }
         let mode = match opts.ssl_opts() {
+            None if *forbids_tls => TlsMode::Disabled,
             None => TlsMode::Preferred,
             Some(tls) if tls.accept_invalid_certs() => TlsMode::Required,
             Some(_) if self.ca.is_empty() => {

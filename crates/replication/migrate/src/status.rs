@@ -4,13 +4,13 @@ pub(crate) mod metrics;
 mod stream;
 
 use ilmenite_error::Result;
-use ilmenite_replica::Channel;
+use ilmenite_replica::{Channel, SKIPPED_TABLE, skipped_objects};
 use ilmenite_session::rowset::{RowSet, datetime, datetime_column, text_column, uint_column};
 use ilmenite_session::{NodeServices, SessionContext};
 use ilmenite_types::Datum;
 
-use crate::job::{Finding, MigrationJob, Phase};
-use crate::object::{MigrationObject, ObjectState};
+use crate::job::{Finding, MigrationJob, ObjectName, Phase};
+use crate::object::{MigrationObject, ObjectState, TABLE};
 use crate::records;
 use stream::StreamStatus;
 
@@ -28,6 +28,23 @@ async fn state(ctx: &SessionContext, job: &MigrationJob) -> Result<&'static str>
         true => Ok(Phase::Recopying.as_str()),
         false => Ok(job.state()),
     }
+}
+
+/// Returns the job's objects, including the tables that its replica has skipped.
+async fn all_objects(services: &NodeServices, job: &MigrationJob) -> Result<Vec<MigrationObject>> {
+    let mut objects = records::objects(&services.store, job.id).await?;
+    if !job.uses_replication() {
+        return Ok(objects);
+    }
+    for skipped in skipped_objects(services).await? {
+        let name = ObjectName::new(&skipped.database, skipped.name);
+        if skipped.kind == SKIPPED_TABLE && objects.iter().all(|known| known.name != name) {
+            let mut table = MigrationObject::new(name, TABLE);
+            table.fail(&skipped.reason);
+            objects.push(table);
+        }
+    }
+    Ok(objects)
 }
 
 /// Returns the rows of ADMIN SHOW MIGRATIONS, newest first.
@@ -52,7 +69,7 @@ pub(crate) async fn jobs(ctx: &SessionContext, jobs: &[MigrationJob]) -> Result<
         text_column("DIRECTION", NAME_CHARS),
     ]);
     for job in jobs.iter().rev() {
-        let objects = records::objects(&ctx.engine.store, job.id).await?;
+        let objects = all_objects(&ctx.engine, job).await?;
         let tables = || objects.iter().filter(|object| object.is_migrated_table());
         let is_done = |table: &MigrationObject| {
             matches!(
@@ -105,7 +122,8 @@ pub(crate) async fn objects(services: &NodeServices, id: u64) -> Result<RowSet> 
         uint_column("DDL_JOB_ID"),
         text_column("RESULT", TEXT_CHARS),
     ]);
-    for object in records::objects(&services.store, id).await? {
+    let job = records::job(&services.store, id).await?.value;
+    for object in all_objects(services, &job).await? {
         let of_table = |number: u64| maybe_number(object.is_migrated_table().then_some(number));
         let ddl_job = object
             .import

@@ -188,13 +188,14 @@ async fn begin(
     let mut listed =
         definitions::list(&mut context.source.connect().await?, &context.request.databases).await?;
     listed.retain(is_compared);
+    definitions::fail_case_duplicates(&mut listed, &context.services.catalog.view());
     let mut gone = run.objects().await?;
     gone.retain(is_compared);
     for object in &mut listed {
         let estimated_rows = object.estimated_rows;
         match gone.iter().position(|known| known.is_same_object(object)) {
             Some(at) => *object = gone.swap_remove(at),
-            None => object.is_owned = true,
+            None => object.is_owned = object.state != ObjectState::Failed,
         }
         if object.is_migrated_table() && object.verification != number {
             object.set(ObjectState::Verifying, "");

@@ -14,8 +14,8 @@ use futures::future::BoxFuture;
 use ilmenite_base::ErrorClass;
 use ilmenite_error::Result;
 
-use crate::errors::{CONNECTION_LOST, TLS_FAILED, transient};
-use crate::options::{SourceOptions, TlsMode};
+use crate::errors::{CONNECTION_LOST, transient};
+use crate::options::SourceOptions;
 use crate::source_info::Queries;
 use packets::{EOF, OK, Packets, malformed, take};
 
@@ -35,11 +35,7 @@ impl Connection {
         password: &[u8],
         timeout: Duration,
     ) -> Result<Connection> {
-        let mut opened = login::log_in(options, password, options.tls.mode, timeout).await;
-        if options.tls.mode == TlsMode::Preferred && opened.as_ref().is_err_and(|e| e.code == TLS_FAILED) {
-            // Old servers offer only versions of TLS that are no longer supported.
-            opened = login::log_in(options, password, TlsMode::Disabled, timeout).await;
-        }
+        let opened = login::log_in(options, password, timeout).await;
         let packets = opened.map_err(|error| error.with_class(ErrorClass::Transient))?;
         Ok(Connection { packets })
     }

@@ -10,7 +10,7 @@
 //!    run online or would give other values than on the source. `conversion` converts the copied values.
 //!    `repeated_times` and `lossy_text` refuse the statements whose values are unknown, and `engines` removes
 //!    the foreign keys that the source ignores. `uncertain` makes a migration copy a table instead of guessing, and
-//!    `literals` finds the collation of MariaDB's expressions.
+//!    `literals` finds the collation of MariaDB's expressions. `name_case` handles names that differ only in case.
 //!
 //! A statement that cannot be followed fails. The applier then stops, or detaches the statement's `footprint`.
 
@@ -23,6 +23,7 @@ mod footprint;
 mod literals;
 mod local_indexes;
 mod lossy_text;
+mod name_case;
 mod programs;
 mod rebuild;
 mod repeated_times;
@@ -44,10 +45,11 @@ use ilmenite_parser::Ddl;
 use ilmenite_session::{NodeServices, SessionContext};
 
 use crate::statement::Statement;
-pub(crate) use adapt::differs_in_case;
 use classify::{StatementKind, classify};
 pub(crate) use footprint::{Effect, Footprint};
 pub use literals::{changes_mariadb_literals, mariadb_literal_collation};
+pub use name_case::SKIPPED_TABLE;
+pub(crate) use name_case::differs_in_case;
 pub use programs::has_program;
 use settings::SourceSettings;
 pub use steps::source_options;
@@ -127,7 +129,9 @@ impl<'a> Follower<'a> {
             StatementKind::Unsupported(object) => return self.note_unsupported(&object).await,
             StatementKind::Program(program) => return self.follow_program(&program).await,
             StatementKind::Schema(Some((database, None))) => filter.follows_database(&database),
-            StatementKind::Schema(Some((database, Some(table)))) => filter.follows(&database, &table),
+            StatementKind::Schema(Some((database, Some(table)))) => {
+                filter.follows(&database, &table) && !self.skips_other_table(&database, &table).await?
+            }
             StatementKind::Schema(None) => true,
             StatementKind::Unknown(_) if !database.is_empty() && !filter.follows_database(database) => false,
             StatementKind::Unknown(verb) => {

@@ -44,8 +44,8 @@ mod xa;
 
 pub use channel::Channel;
 pub use ddl::{
-    SkippedObject, StatementTranslator, changes_mariadb_literals, follow_statement, has_program,
-    mariadb_literal_collation, record_skipped, skipped_objects, source_options,
+    SKIPPED_TABLE, SkippedObject, StatementTranslator, changes_mariadb_literals, follow_statement,
+    has_program, mariadb_literal_collation, record_skipped, skipped_objects, source_options,
 };
 pub use detached::{TableKey, add_connected};
 pub use filter::Filter;
@@ -57,7 +57,7 @@ pub use recovery::{RecoveryOptions, roll_forward};
 pub use service::start;
 pub use show::status_rows;
 pub use source_info::{Flavor, SourceInfo};
-pub use sql_connection::{source_error, source_info, source_position};
+pub use sql_connection::{SourceConnector, source_error, source_info, source_position};
 use state::ApplyMode;
 pub use state::{CatchUp, ChannelConfig, ChannelError, TableStart, stop_after_restore};
 pub use statement::Statement as SourceStatement;

@@ -54,7 +54,7 @@ pub struct TlsOptions {
 #[serde(rename_all = "snake_case")]
 pub enum TlsMode {
     Disabled,
-    /// Uses TLS if it can be negotiated, and does not verify the certificate.
+    /// Uses TLS if the source offers it, and does not verify the certificate.
     #[default]
     Preferred,
     /// Requires TLS, and does not verify the certificate.

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use ilmenite_replica::SourceConnector;
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Opts};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -47,9 +48,8 @@ impl Relay {
         })?;
         // Log in once, because the server cannot tell why a relayed connection has failed.
         let direct = mysql_async::OptsBuilder::from_opts(source.clone()).prefer_socket(Some(false));
-        let checked = Conn::new(direct)
-            .await
-            .map_err(|error| format!("--from: {}", text(error)))?;
+        let checked = SourceConnector::new(direct.into(), url).connect().await;
+        let checked = checked.map_err(|error| format!("--from: {}", error.message))?;
         checked.disconnect().await.map_err(text)?;
         let mut conn = server.connect(None).await?;
         let token: Option<String> = conn.query_first("ADMIN RELAY MIGRATION").await.map_err(text)?;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use ilmenite_base::counted;
 use mysql_async::Row;
 
+use super::check_problems;
 use super::watch::{JobWatcher, progress};
 use crate::client::ClientArgs;
 use crate::client::grid::{cell, grid, object};
@@ -17,12 +18,17 @@ pub(super) fn stream_fault(job: &Row) -> Option<String> {
     Some(cell(job, "STREAM")).filter(|stream| ["stopped", "disconnected"].contains(&stream.as_str()))
 }
 
-fn check_health(job: &Row) -> Result<(), String> {
-    let id = cell(job, "JOB_ID");
+/// Fails if the job needs attention. The outcome of a finished job counts only until there is a newer job.
+fn check_health(job: &Row, is_newest: bool) -> Result<(), String> {
+    let (id, state) = (cell(job, "JOB_ID"), cell(job, "STATE"));
     match stream_fault(job) {
-        _ if cell(job, "STATE") == "stopped" => Err(format!("migration {id} has stopped")),
+        _ if state == "stopped" => Err(format!("migration {id} has stopped")),
         Some(fault) => Err(format!("the replication of migration {id} is {fault}")),
-        None => Ok(()),
+        None if ["cancelled", "failed"].contains(&state.as_str()) || (state == "finished" && !is_newest) => {
+            Ok(())
+        }
+        None => check_problems(cell(job, "PROBLEMS").parse().unwrap_or(0))
+            .map_err(|problems| format!("migration {id}: {problems}")),
     }
 }
 
@@ -30,7 +36,10 @@ pub(super) async fn run(server: ClientArgs, watch: bool, json: bool) -> Result<(
     let (mut watcher, mut shown) = (JobWatcher::connect(server).await?, String::new());
     loop {
         let jobs = watcher.query("ADMIN SHOW MIGRATIONS").await?;
-        let health = jobs.iter().try_for_each(check_health);
+        let health = jobs
+            .iter()
+            .enumerate()
+            .try_for_each(|(at, job)| check_health(job, at == 0));
         let list = match (json, jobs.is_empty()) {
             (true, _) => serde_json::Value::Array(jobs.into_iter().map(object).collect()).to_string() + "\n",
             (false, true) => "No migrations found.\n".to_owned(),

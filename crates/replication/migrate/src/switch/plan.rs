@@ -1,7 +1,7 @@
 //! Lists the obstacles to a cut-over or fall-back, and the actions that it would take. Nothing is changed.
 
 use ilmenite_error::Result;
-use ilmenite_replica::{skipped_objects, source_info};
+use ilmenite_replica::{SKIPPED_TABLE, skipped_objects, source_info};
 use ilmenite_source::BinaryLog;
 
 use super::old_server::OldServer;
@@ -359,7 +359,7 @@ async fn check_replica(context: &JobContext, findings: &mut Findings) -> Result<
         let severity = match skipped.kind.as_str() {
             "ACCOUNT" if context.request.accounts => continue,
             "INDEX" if has_index() => continue,
-            "INDEX" => Severity::Obstacle,
+            "INDEX" | SKIPPED_TABLE => Severity::Obstacle,
             // The check and `check_objects` look for these kinds on the source itself.
             "TRIGGER" | "PROCEDURE" | "FUNCTION" | "EVENT" | "VIEW" | "SEQUENCE" => continue,
             _ => Severity::Warning,

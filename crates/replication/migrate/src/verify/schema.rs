@@ -51,10 +51,14 @@ pub(crate) async fn compare_definitions(
 ) -> Result<Vec<Difference>> {
     let mut source = job.source.connect().await?;
     let mut sides = Sides::new(job, &mut source, primary).await?;
-    let failed = records
-        .iter()
-        .filter(|record| record.state == ObjectState::Failed);
-    let failed: BTreeSet<ObjectKey> = failed.map(key_of).collect();
+    let keys = |is_failed: bool| -> BTreeSet<ObjectKey> {
+        let records = records
+            .iter()
+            .filter(|record| (record.state == ObjectState::Failed) == is_failed);
+        records.map(key_of).collect()
+    };
+    // A migrated table has the same key as one whose name differs only in case.
+    let failed = &keys(true) - &keys(false);
     let mut differences = compare_objects(&mut sides, |key| !failed.contains(key)).await?;
     for _ in 0..CONFIRMATIONS {
         if differences.is_empty() {
@@ -86,7 +90,9 @@ async fn compare_objects(
     is_wanted: impl Fn(&ObjectKey) -> bool,
 ) -> Result<BTreeMap<ObjectKey, Difference>> {
     sides.job.services.catalog.refresh().await?;
-    let source = list(sides, Side::Source).await?;
+    let mut source = list(sides, Side::Source).await?;
+    crate::definitions::fail_case_duplicates(&mut source, &sides.job.services.catalog.view());
+    source.retain(|object| object.state != ObjectState::Failed);
     let mut local: BTreeMap<_, _> = list(sides, Side::Local)
         .await?
         .into_iter()

@@ -80,12 +80,8 @@ fn failed(reason: impl std::fmt::Display) -> Error {
     )
 }
 
-pub(super) async fn log_in(
-    options: &SourceOptions,
-    password: &[u8],
-    mode: TlsMode,
-    timeout: Duration,
-) -> Result<Packets> {
+pub(super) async fn log_in(options: &SourceOptions, password: &[u8], timeout: Duration) -> Result<Packets> {
+    let mode = options.tls.mode;
     let connecting = TcpStream::connect((options.host.as_str(), options.port));
     let socket = match tokio::time::timeout(timeout, connecting).await {
         Ok(connected) => connected.and_then(|socket| socket.set_nodelay(true).map(|()| socket)),

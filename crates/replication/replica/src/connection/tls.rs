@@ -24,7 +24,16 @@ pub(super) async fn secure(
     options: &SourceOptions,
     timeout: Duration,
 ) -> Result<Box<dyn Socket>> {
-    let failed = |reason: String| transient(TLS_FAILED, format!("cannot use TLS with the source: {reason}"));
+    let advice = match options.tls.mode {
+        TlsMode::Preferred => "; to connect without encryption, set SOURCE_SSL = 0",
+        _ => "",
+    };
+    let failed = |reason: String| {
+        transient(
+            TLS_FAILED,
+            format!("cannot use TLS with the source: {reason}{advice}"),
+        )
+    };
     let connector = TlsConnector::from(Arc::new(configuration(&options.tls).map_err(failed)?));
     let name = ServerName::try_from(options.host.clone()).map_err(|e| failed(e.to_string()))?;
     match tokio::time::timeout(timeout, connector.connect(name, socket)).await {
@@ -64,6 +73,20 @@ struct AnyHostVerifier {
     algorithms: WebPkiSupportedAlgorithms,
 }
 
+impl AnyHostVerifier {
+    /// Runs `verify` if the certificate is verified too. Otherwise the signature would prove nothing, and would
+    /// exclude the certificates that rustls cannot parse, such as those of X.509 version 1.
+    fn verify_signature(
+        &self,
+        verify: impl FnOnce(&WebPkiSupportedAlgorithms) -> Result<HandshakeSignatureValid, rustls::Error>,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        match self.authorities {
+            Some(_) => verify(&self.algorithms),
+            None => Ok(HandshakeSignatureValid::assertion()),
+        }
+    }
+}
+
 impl ServerCertVerifier for AnyHostVerifier {
     fn verify_server_cert(
         &self,
@@ -86,7 +109,7 @@ impl ServerCertVerifier for AnyHostVerifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signed, &self.algorithms)
+        self.verify_signature(|algorithms| verify_tls12_signature(message, certificate, signed, algorithms))
     }
 
     fn verify_tls13_signature(
@@ -95,7 +118,7 @@ impl ServerCertVerifier for AnyHostVerifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signed, &self.algorithms)
+        self.verify_signature(|algorithms| verify_tls13_signature(message, certificate, signed, algorithms))
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

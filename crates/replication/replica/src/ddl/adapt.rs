@@ -9,8 +9,9 @@ use ilmenite_parser::{
 };
 use ilmenite_types::{Datum, TypeCode};
 
+use super::name_case::{differs_in_case, is_other, is_other_database, used_names};
 use super::settings::{SourceSettings, nearest_collation};
-use super::steps::{LINEAR_OPTION, database_of, names};
+use super::steps::{LINEAR_OPTION, database_of};
 use super::text::SourceText;
 use super::{cannot_follow, engines};
 use crate::Flavor;
@@ -24,22 +25,14 @@ pub(super) fn adapt(
 ) -> Result<Option<Ddl>> {
     let mut ddl = step.clone();
     let find = |name: &TableName| view.table(database_of(name), &name.name);
-    // Such a source can have another object whose name differs only in case.
-    let is_other = |database: &str, table: Option<&str>| {
-        let is_other_database = view
-            .schema(database)
-            .is_some_and(|known| known.name.original != database);
-        let is_other_table = table.is_some_and(|table| {
-            view.table(database, table)
-                .is_some_and(|known| known.name.original != table)
-        });
-        settings.lower_case_table_names == 0 && (is_other_database || is_other_table)
-    };
-    let is_ours = |name: &TableName| !is_other(database_of(name), Some(&name.name));
+    let is_ours = |name: &TableName| !is_other(view, settings, name);
+    let other = used_names(step).into_iter().find(|name| !is_ours(name));
     match &mut ddl {
-        Ddl::DropDatabase { name, .. } if is_other(name, None) => return Ok(None),
+        Ddl::DropDatabase { name, .. } if is_other_database(view, settings, name) => return Ok(None),
         Ddl::DropDatabase { if_exists, .. } => *if_exists = true,
-        Ddl::CreateDatabase { name, .. } if is_other(name, None) => return Err(differs_in_case(name)),
+        Ddl::CreateDatabase { name, .. } if is_other_database(view, settings, name) => {
+            return Err(differs_in_case(name));
+        }
         Ddl::CreateDatabase {
             name,
             if_not_exists,
@@ -75,8 +68,10 @@ pub(super) fn adapt(
                 return Ok(None);
             }
         }
-        _ if names(step).first().is_some_and(|name| !is_ours(name)) => {
-            return Err(differs_in_case(&names(step)[0].name));
+        _ if other.is_some() => {
+            return Err(differs_in_case(
+                &other.map_or_else(String::new, |other| other.name),
+            ));
         }
         Ddl::CreateTable(create) => adapt_create(create, settings),
         Ddl::AlterTable { table, actions, .. } => match find(table) {
@@ -87,12 +82,6 @@ pub(super) fn adapt(
         _ => {}
     }
     Ok(Some(ddl).filter(|ddl| !matches!(ddl, Ddl::AlterTable { actions, .. } if actions.is_empty())))
-}
-
-pub(crate) fn differs_in_case(name: &str) -> ilmenite_error::Error {
-    cannot_follow(format!(
-        "The source has several objects whose names differ from '{name}' only in case. Exclude the database with a replication filter, or rename one of them"
-    ))
 }
 
 /// Returns whether the index needs no FULLTEXT parser plugin that this server lacks, such as MeCab.

@@ -11,6 +11,7 @@ use ilmenite_parser::{AlterAction, Ddl, IndexDef, IndexPartDef, TableName};
 use super::Follower;
 use super::adapt::is_supported;
 use super::classify::{SourceObject, StatementKind, classify};
+use super::name_case::is_record_of;
 use super::steps::{database_of, names};
 
 const INDEX: &str = "INDEX";
@@ -193,7 +194,8 @@ impl Follower<'_> {
         match step {
             Ddl::DropDatabase { name, .. } => next.retain(|object| !is_same(&object.database, name)),
             Ddl::DropTables { .. } | Ddl::DropViews { .. } | Ddl::CreateView(_) => {
-                next.retain(|object| !names.iter().any(|name| belongs_to(object, name)));
+                let is_gone = |object: &_, name| belongs_to(object, name) || is_record_of(object, name);
+                next.retain(|object| !names.iter().any(|name| is_gone(object, name)));
             }
             Ddl::RenameTables(renames) => {
                 // An object that this statement has already moved has its position.

@@ -111,7 +111,11 @@ impl Scope<'_> {
             .schema_of(table.id)
             .is_some_and(|schema| schema.name.original == map.database);
         if is_case_sensitive(self.state) && !(is_same_database && table.name.original == map.table) {
-            return Err(differs_in_case(&format!("{}.{}", map.database, map.table)));
+            // A migration reports the other table as not migrated.
+            return match is_same_database && self.state.config.may_detach {
+                true => Ok(None),
+                false => Err(differs_in_case(&format!("{}.{}", map.database, map.table))),
+            };
         }
         // A source that hides generated keys also omits them from the CREATE TABLE in its log.
         if map.flags & GENERATED_KEY_FLAG != 0
