@@ -44,7 +44,8 @@ async fn small_builds_shuffle_in_memory_and_redo_the_ranges_of_a_killed_node() {
         cluster.nodes[2].kill();
         drop(hold);
         run(&mut conn, &format!("ADMIN WAIT FOR DDL JOBS {id}")).await;
-        assert!(taken(&cluster.nodes[0], &mut conn).await > Some(0));
+        let objects = format!("SELECT OBJECTS FROM information_schema.ddl_jobs WHERE JOB_ID = {id}");
+        assert!(crate::support::number(&mut conn, &objects).await > 0);
         run(&mut conn, "ADMIN CHECK TABLE t").await;
         assert!(cluster.objects().is_empty());
     })
