@@ -16,7 +16,7 @@ use ilmenite_error::Result;
 use ilmenite_expr::text_of;
 use ilmenite_fulltext::{DocumentId, Hit, SearchMode};
 use ilmenite_plan::{EvalRequirements, TableScan};
-use ilmenite_store::{KeyRange, ReadRecorder};
+use ilmenite_store::{KeyRange, ReadRecorder, Timestamp};
 use ilmenite_types::Datum;
 use parking_lot::Mutex;
 
@@ -60,6 +60,7 @@ struct SearchKey {
     index: IndexId,
     mode: SearchMode,
     text: Bytes,
+    read_ts: Timestamp,
 }
 
 /// The results of a statement's searches. An attempt runs each distinct search once, even if several scans or
@@ -96,6 +97,7 @@ pub(crate) async fn results(
             index: search.index,
             mode: search.mode,
             text,
+            read_ts: rt.search_view(scan).ts,
         };
         let cache = &rt.subqueries.searches;
         let result = match cache.find(&key) {

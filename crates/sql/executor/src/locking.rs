@@ -43,6 +43,18 @@ impl<'a> Runtime<'a> {
         ReadView { ts, ..self.view }
     }
 
+    /// Returns the view for the full-text searches of `scan`. If the scan locks its rows, the matches must
+    /// agree with the latest data and not with the transaction's snapshot.
+    pub(crate) fn search_view(&self, scan: &TableScan) -> ReadView<'a> {
+        match self.locks.filter(|locks| locks.rules.kind_of(scan).is_some()) {
+            Some(locks) => ReadView {
+                ts: *locks.searched_at.get_or_init(|| locks.recent_ts()),
+                ..self.view
+            },
+            None => self.snapshot(),
+        }
+    }
+
     /// Returns how `scan` takes its locks, or `None` if it reads a snapshot.
     pub(crate) fn scan_lock<'r>(&'r self, scan: &'r TableScan) -> Option<ScanLock<'r>> {
         let statement = self.locks?;
@@ -97,6 +109,10 @@ impl<'r> ScanLock<'r> {
                 && scan.path.bounds().iter().all(|bound| bound.points() == Some(1))
         };
         rules.is_repeatable || (!(rules.is_single_table_write && scan.raw_slot.is_some()) && is_constant())
+    }
+
+    pub(crate) fn search_view(&self) -> ReadView<'r> {
+        self.rt.search_view(self.scan)
     }
 
     pub(crate) async fn unlock(&self, keys: &[Bytes]) -> Result<()> {
@@ -206,22 +222,26 @@ impl<'r> ScanLock<'r> {
     }
 
     /// Makes the commit check that no matching row has appeared in the ranges after `ts`, if the store has not locked
-    /// them. SKIP LOCKED asks for an inconsistent view, so it is not validated.
+    /// them.
+    ///
+    /// A scan with SKIP LOCKED is not validated, so that a queue's consumer does not fail whenever a row is
+    /// added. The table's later scans are validated from its timestamp instead, because they must not act on
+    /// a row that a range lock would have kept out.
     pub(crate) fn validate_later(
         &self,
         ranges: impl IntoIterator<Item = KeyRange>,
         ts: Timestamp,
         predicate: impl FnOnce() -> Option<Arc<dyn RowPredicate>>,
     ) {
-        if let Some(log) = self
-            .statement
-            .unlocked_ranges
-            .as_ref()
-            .filter(|_| !self.skips_locked())
-        {
-            log.recorder(ReadRole::Phantoms, ts, predicate())
-                .record_ranges(ranges);
+        let (Some(log), table) = (&self.statement.unlocked_ranges, self.scan.table.id) else {
+            return;
+        };
+        if self.skips_locked() {
+            return log.note_skipping_scan(table, ts);
         }
+        let since = log.first_skipping_scan(table).unwrap_or(ts);
+        log.recorder(ReadRole::Phantoms, since, predicate())
+            .record_ranges(ranges);
     }
 
     /// Returns whether the scan locks the entries of its preview without reading them again. SKIP LOCKED may do so,

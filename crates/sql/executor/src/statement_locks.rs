@@ -88,6 +88,8 @@ pub(crate) struct StatementLocks {
     began: Timestamp,
     /// The snapshot of the scans that take no locks, once it is chosen.
     pub snapshot: OnceLock<Timestamp>,
+    /// The timestamp at which the full-text searches of locking scans read, once it is chosen.
+    pub searched_at: OnceLock<Timestamp>,
     pub holds_ranges: bool,
     /// The log for ranges that must be validated, because the store cannot lock them.
     pub unlocked_ranges: Option<ReadLog>,
@@ -117,6 +119,7 @@ impl StatementLocks {
             is_serializable: txn.is_serializable(),
             began,
             snapshot: OnceLock::new(),
+            searched_at: OnceLock::new(),
             holds_ranges,
             unlocked_ranges: (rules.is_repeatable && !holds_ranges).then(|| txn.read_log().clone()),
             escalation: Mutex::default(),

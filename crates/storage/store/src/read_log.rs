@@ -60,6 +60,8 @@ pub(crate) struct ReadList {
     pub merges: u32,
     /// Whether reads were discarded because there were more than `MAX_READS`.
     pub overflowed: bool,
+    /// The tables that SKIP LOCKED has scanned, each with the timestamp of the first such scan.
+    skipping_scans: Vec<(i64, Timestamp)>,
 }
 
 impl ReadList {
@@ -67,6 +69,12 @@ impl ReadList {
         self.reads.push(read);
         if self.reads.len() >= MERGE_AT.max(2 * self.merged) {
             self.merge();
+        }
+    }
+
+    fn note_skipping_scan(&mut self, table: i64, ts: Timestamp) {
+        if !self.skipping_scans.iter().any(|(known, _)| *known == table) {
+            self.skipping_scans.push((table, ts));
         }
     }
 
@@ -100,6 +108,9 @@ impl ReadLists {
     pub(crate) fn keep_current(&mut self) {
         let current = std::mem::take(&mut self.current);
         self.earlier.overflowed |= current.overflowed;
+        for (table, ts) in current.skipping_scans {
+            self.earlier.note_skipping_scan(table, ts);
+        }
         for read in current.reads {
             self.earlier.push(read);
         }
@@ -123,6 +134,18 @@ impl ReadLists {
 pub struct ReadLog(pub(crate) Arc<Mutex<ReadLists>>);
 
 impl ReadLog {
+    /// Records that SKIP LOCKED has scanned a range of `table` at `ts`. The range itself is not validated.
+    pub fn note_skipping_scan(&self, table: i64, ts: Timestamp) {
+        self.0.lock().current.note_skipping_scan(table, ts);
+    }
+
+    /// Returns the timestamp at which an earlier statement first scanned `table` with SKIP LOCKED.
+    pub fn first_skipping_scan(&self, table: i64) -> Option<Timestamp> {
+        let lists = self.0.lock();
+        let mut scans = lists.earlier.skipping_scans.iter();
+        scans.find(|(known, _)| *known == table).map(|(_, ts)| *ts)
+    }
+
     /// Returns a recorder for the reads of one operator.
     pub fn recorder(
         &self,

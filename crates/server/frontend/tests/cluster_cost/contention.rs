@@ -89,6 +89,38 @@ async fn finished_jobs(nodes: usize, consumers: usize) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_row_added_after_skip_locked_fails_only_a_transaction_that_then_scans_it() {
+    let cluster = Cluster::start().await;
+    let (consumer, producer) = (&mut cluster.connect().await, &mut cluster.connect().await);
+    let table = "CREATE TABLE jobs (id INT PRIMARY KEY, state INT, owner INT, KEY (state), KEY (owner))";
+    rows(consumer, table).await;
+    for (write, error) in [
+        ("UPDATE jobs SET state = 1 WHERE state = 0", Some(1213)),
+        ("DELETE FROM jobs WHERE state + 0 = 0", Some(1213)),
+        ("UPDATE jobs SET state = 1 WHERE id = 1", None),
+        ("UPDATE jobs SET state = 1 WHERE owner = 1", None),
+    ] {
+        rows(producer, "DELETE FROM jobs").await;
+        rows(producer, "INSERT INTO jobs VALUES (1, 0, 1)").await;
+        rows(consumer, "BEGIN").await;
+        let seen = rows(
+            consumer,
+            "SELECT id FROM jobs WHERE state = 0 FOR UPDATE SKIP LOCKED",
+        )
+        .await;
+        assert_eq!(seen, [["1"]]);
+        rows(producer, "INSERT INTO jobs VALUES (2, 0, 2)").await;
+        rows(consumer, write).await;
+        let committed = consumer.run("COMMIT").await;
+        assert_eq!(committed.err().map(|error| error.code), error, "{write}");
+        assert_eq!(
+            rows(producer, "SELECT state FROM jobs WHERE id = 2").await,
+            [["0"]]
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn skip_locked_queue_scales_with_its_consumers() {
     let alone = finished_jobs(1, 1).await;
     for nodes in [1, 4] {

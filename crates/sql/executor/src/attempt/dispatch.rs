@@ -84,14 +84,14 @@ pub fn attempt<'a>(
         };
         let result = work.run(planned, &mut transaction).await?;
         // The first plain read of a REPEATABLE READ transaction can be part of a locking query.
-        if let (TxnHandle::Exclusive(txn), Some(ts)) =
-            (transaction, locks.as_ref().and_then(|locks| locks.snapshot.get()))
+        if let Some(ts) = locks.as_ref().and_then(|locks| locks.snapshot.get())
             && newest.is_repeatable
             && !planned.writes()
-            && !txn.is_serializable()
-            && txn.snapshot_ts().is_none()
         {
-            take_snapshot(txn, *ts);
+            let mut txn = transaction.lock()?;
+            if !txn.is_serializable() && txn.snapshot_ts().is_none() {
+                take_snapshot(&mut txn, *ts);
+            }
         }
         Ok(result)
     })

@@ -160,7 +160,7 @@ impl Search<'_> {
         };
         let range = KeyRange::new(start, end);
         self.ranges.push(range.clone());
-        let mut entries = rt.snapshot().scan(range, ScanOptions::default())?;
+        let mut entries = rt.search_view(self.scan).scan(range, ScanOptions::default())?;
         let (mut list, mut batch, mut word) = (Vec::new(), KvBatch::new(), Vec::new());
         loop {
             rt.env.statement.turn().await?;
@@ -223,7 +223,12 @@ impl Search<'_> {
         let keys: Vec<Bytes> = keys.collect();
         let values = self
             .fetch_size
-            .read_leading(&keys, &self.scan.table, self.rt.snapshot(), self.rt.env.statement)
+            .read_leading(
+                &keys,
+                &self.scan.table,
+                self.rt.search_view(self.scan),
+                self.rt.env.statement,
+            )
             .await?;
         let (table, mut rows, mut bytes) = (&self.scan.table, Vec::with_capacity(keys.len()), 0);
         for (document, value) in documents.iter().zip(values) {
@@ -252,7 +257,10 @@ impl Search<'_> {
             ..ScanOptions::default()
         };
         let (start, end) = record_range(self.scan.table.id);
-        let mut rows = self.rt.snapshot().scan(KeyRange::new(start, end), options)?;
+        let mut rows = self
+            .rt
+            .search_view(self.scan)
+            .scan(KeyRange::new(start, end), options)?;
         let (mut count, mut batch) = (0, KvBatch::new());
         while rows.next_batch(&mut batch).await? {
             count += batch.len();

@@ -58,7 +58,7 @@ impl EntryRules for WordEntries {
 
 /// Restarts the statement if the locked `ranges` have changed since its full-text searches read them.
 async fn check_searched(ranges: Vec<KeyRange>, lock: &ScanLock<'_>) -> Result<()> {
-    let (ts, now) = (lock.rt.snapshot().ts, lock.latest().await?.ts);
+    let (ts, now) = (lock.search_view().ts, lock.latest().await?.ts);
     let read = |range| RangeRead {
         range,
         ts,

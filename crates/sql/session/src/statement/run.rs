@@ -11,7 +11,7 @@ use ilmenite_executor::{
 };
 use ilmenite_expr::{EvalContext, Subqueries};
 use ilmenite_plan::{PlannedStatement, PlannedStatementKind};
-use ilmenite_store::TxnMode;
+use ilmenite_store::{Timestamp, TxnMode};
 use ilmenite_vars::Isolation;
 
 use super::eval_context::{RunVariables, apply_side_effects, begin_run_with};
@@ -109,12 +109,21 @@ fn has_fulltext_search(planned: &PlannedStatement) -> bool {
     scans_of(planned).iter().any(|scan| scan.fulltext.is_some())
 }
 
-/// Returns whether a locking query also has tables that it reads from the transaction's snapshot. A full-text
-/// search needs the latest data, because its matches must agree with the locked rows.
-fn reads_snapshot(planned: &PlannedStatement) -> bool {
-    !planned.writes()
-        && scans_of(planned).iter().any(|scan| scan.lock.is_none())
-        && !has_fulltext_search(planned)
+/// Returns the transaction's snapshot, if it has one and a locking query also has tables that it reads from
+/// there.
+pub(super) async fn snapshot_of_locking_query(
+    ctx: &SessionContext,
+    planned: &PlannedStatement,
+    work: &mut StatementTxn,
+) -> Result<Option<Timestamp>> {
+    let has_plain_scan = || scans_of(planned).iter().any(|scan| scan.lock.is_none());
+    let snapshot = work
+        .snapshot_ts()
+        .filter(|_| !planned.writes() && has_plain_scan());
+    if snapshot.is_some() {
+        Box::pin(work.settle_read(&ctx.txn, &ctx.statement, false)).await?;
+    }
+    Ok(snapshot)
 }
 
 /// Returns the outcome of a query. `set` is the argument of LAST_INSERT_ID(n), if the query called it.
@@ -185,13 +194,7 @@ async fn try_once(
 ) -> Result<AttemptResult> {
     let env = ctx.statement_env();
     let (own, isolation, read_ts) = (work.is_own(), work.isolation, work.read_ts);
-    let snapshot = work
-        .transaction()?
-        .snapshot_ts()
-        .filter(|_| reads_snapshot(planned));
-    if snapshot.is_some() {
-        Box::pin(work.settle_read(&ctx.txn, &ctx.statement, false)).await?;
-    }
+    let snapshot = snapshot_of_locking_query(ctx, planned, work).await?;
     let transaction = work.transaction()?;
     let optimistic = transaction.mode() == TxnMode::Optimistic;
     let is_repeatable = !matches!(isolation, Isolation::ReadCommitted | Isolation::ReadUncommitted);

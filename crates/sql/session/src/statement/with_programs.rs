@@ -16,10 +16,11 @@ use ilmenite_executor::{
 use ilmenite_expr::{EvalContext, Expr, Op, StoredFunctions, UserVariable};
 use ilmenite_parser::LoadData;
 use ilmenite_plan::{LoadPlan, PlannedStatement, PlannedStatementKind, QueryPlan};
+use ilmenite_store::Timestamp;
 use ilmenite_vars::SessionVars;
 
 use super::eval_context::{RunVariables, apply_side_effects};
-use super::run::{finish, query_outcome, streams};
+use super::run::{finish, query_outcome, snapshot_of_locking_query, streams};
 use super::tables::StatementTables;
 use crate::context::SessionContext;
 use crate::programs::calls::ProgramCalls;
@@ -146,8 +147,11 @@ pub(super) async fn run_with_programs(
         }
         _ => None,
     };
-    if query.is_some() && !work.is_own() {
-        work.settle_read(&ctx.txn, &ctx.statement, false).await?;
+    let mut snapshot = None;
+    match query {
+        _ if work.is_own() => {}
+        Some(_) => work.settle_read(&ctx.txn, &ctx.statement, false).await?,
+        None => snapshot = snapshot_of_locking_query(ctx, planned, &mut work).await?,
     }
     let tables = used_tables(planned).map(|table| table.id).collect();
     let mut unit = Unit::begin(ctx, work, eval, tables).await?;
@@ -158,7 +162,7 @@ pub(super) async fn run_with_programs(
         let set = apply_side_effects(ctx, eval, variables);
         return Ok(query_outcome(&sent?, set));
     }
-    let done = Box::pin(attempt_until_done(ctx, &mut unit, &statement)).await;
+    let done = Box::pin(attempt_until_done(ctx, &mut unit, &statement, snapshot)).await;
     match unit.end(ctx, done).await {
         Ok(done) => finish(ctx, eval, variables, done, sink).await,
         Err(error) => {
@@ -200,11 +204,12 @@ async fn attempt_until_done(
     ctx: &mut SessionContext,
     unit: &mut Unit,
     statement: &ReadyStatement<'_>,
+    snapshot: Option<Timestamp>,
 ) -> Result<AttemptResult> {
     let (before, mut retries) = (SessionCheckpoint::of(ctx), Retries::default());
     ctx.txn.yields_to_table_locks |= unit.txn.is_own;
     loop {
-        let attempted = attempt_once(ctx, unit, statement, retries.attempt()).await;
+        let attempted = attempt_once(ctx, unit, statement, snapshot, retries.attempt()).await;
         let error = match unit.settle(ctx, attempted).await {
             Ok(done) => return Ok(done),
             Err(error) => error,
@@ -243,9 +248,10 @@ async fn attempt_once(
     ctx: &mut SessionContext,
     unit: &Unit,
     statement: &ReadyStatement<'_>,
+    snapshot: Option<Timestamp>,
     number: u32,
 ) -> Result<AttemptResult> {
-    let newest = ctx.txn.current_read(&unit.txn, number).await?;
+    let newest = ctx.txn.current_read(&unit.txn, snapshot, number).await?;
     let (env, txn) = (unit.calls.env(), TxnHandle::Shared(&*unit.calls));
     let attempting = attempt(
         &env,

@@ -179,8 +179,14 @@ impl SessionTxn {
         Ok(unit)
     }
 
-    /// Returns how attempt `number` of a unit reads the rows that it writes or locks.
-    pub(crate) async fn current_read(&self, unit: &UnitTxn, number: u32) -> Result<CurrentReadOptions> {
+    /// Returns how attempt `number` of a unit reads the rows that it writes or locks. Its other scans read at
+    /// `snapshot`, if that is given.
+    pub(crate) async fn current_read(
+        &self,
+        unit: &UnitTxn,
+        snapshot: Option<Timestamp>,
+        number: u32,
+    ) -> Result<CurrentReadOptions> {
         let as_of = match unit.mode == TxnMode::Optimistic || (unit.is_own && number == 1) {
             true => unit.shared.write()?.start_ts(),
             false => self.timestamp().await?,
@@ -193,7 +199,7 @@ impl SessionTxn {
         let is_repeatable = unit.is_repeatable;
         Ok(CurrentReadOptions {
             as_of,
-            snapshot: None,
+            snapshot,
             is_repeatable,
         })
     }

@@ -127,6 +127,10 @@ impl StatementTxn {
         Ok(())
     }
 
+    pub(crate) fn snapshot_ts(&self) -> Option<Timestamp> {
+        self.txn.as_ref()?.snapshot_ts()
+    }
+
     /// Returns the view of the data that non-locking reads use.
     pub(crate) fn view<'a>(&'a self, store: &'a StoreRef) -> ReadView<'a> {
         ReadView {
