@@ -1,5 +1,5 @@
 //! Tests the scope of transaction characteristics, and temporary tables in READ ONLY transactions. The
-//! expected results are those of MySQL 8.4, except that FOR UPDATE only raises a warning.
+//! expected results are those of MySQL 8.4.
 
 use crate::support::{Server, code, run, value};
 
@@ -37,12 +37,12 @@ async fn read_only_transactions_write_only_temporary_tables() {
         "START TRANSACTION READ ONLY; REPLACE INTO w SELECT id FROM t; UPDATE w SET i = 2; SELECT f();
          SELECT * FROM w FOR UPDATE; SELECT * FROM w a, t FOR UPDATE OF a; DELETE w FROM t, w WHERE i = id;
          SELECT SUM(i) FROM w => 2; ROLLBACK; SELECT COUNT(*) FROM w => 0",
-        "START TRANSACTION READ ONLY; SELECT * FROM w, t FOR UPDATE; DELETE t FROM w, t ! 1792;
+        "START TRANSACTION READ ONLY; SELECT * FROM w, t FOR UPDATE ! 1792; DELETE t FROM w, t ! 1792;
          UPDATE w, t SET v = 3 ! 1792; UPDATE (w JOIN t) SET v = 3 ! 1792;
-         INSERT INTO t SELECT i, i FROM w ! 1792; INSERT INTO w SELECT id FROM t FOR UPDATE;
+         INSERT INTO t SELECT i, i FROM w ! 1792; INSERT INTO w SELECT id FROM t FOR UPDATE ! 1792;
          WITH c AS (SELECT i FROM w) UPDATE t SET v = (SELECT i FROM c) ! 1792;
-         SELECT (SELECT id FROM t FOR UPDATE)",
-        "SET SESSION TRANSACTION READ ONLY; INSERT INTO w VALUES (1); SELECT * FROM t FOR UPDATE",
+         SELECT (SELECT id FROM t FOR UPDATE) ! 1792",
+        "SET SESSION TRANSACTION READ ONLY; INSERT INTO w VALUES (1); SELECT * FROM t FOR UPDATE ! 1792",
         "SET GLOBAL super_read_only = ON; INSERT INTO w VALUES (1); DELETE t FROM w, t ! 1290;
          UPDATE (w JOIN t) SET v = 3 ! 1290; SET GLOBAL read_only = OFF",
     ])

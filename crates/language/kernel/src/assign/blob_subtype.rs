@@ -28,11 +28,6 @@ impl ColumnConverter<'_> {
         let Datum::Bytes(text) = value else {
             return Err(Error::invalid_geometry_for_column());
         };
-        // The dumps of earlier releases can contain empty values, and they load without strict mode.
-        if text.is_empty() && self.ty.is_not_null() && !self.ctx.sql_mode.is_strict() {
-            self.ctx.warn(Error::invalid_geometry_for_column());
-            return Ok(Datum::Bytes(text));
-        }
         let stored = value::in_own_bytes(text, from);
         let (srid, _) = ilmenite_spatial::inspect(&stored)
             .filter(|(_, actual)| kind.accepts(*actual))
@@ -53,11 +48,6 @@ impl ColumnConverter<'_> {
         let Datum::Bytes(text) = value else {
             return Err(Error::invalid_vector_for_column("numeric", 8));
         };
-        // The dumps of earlier releases can contain empty values.
-        if text.is_empty() {
-            self.ctx.warn(Error::invalid_vector_for_column("string", 0));
-            return Ok(Datum::Bytes(text));
-        }
         let trimmed = text.trim_ascii();
         let is_text = !from.collation.is_binary()
             && (!from.is_vector() || trimmed.starts_with(b"[") && trimmed.ends_with(b"]"))
@@ -80,5 +70,26 @@ impl ColumnConverter<'_> {
             return Err(Error::data_too_long(self.column, self.ctx.row_number()));
         }
         Ok(Datum::Bytes(stored))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::assign::convert_for_column;
+    use crate::context::EvalContext;
+    use crate::types;
+
+    #[test]
+    fn an_empty_value_can_only_be_copied_from_a_column_of_its_kind() {
+        let (empty, ctx) = (Datum::text(""), EvalContext::default());
+        for ty in [
+            FieldType::vector(2),
+            FieldType::geometry(GeometryType::Point, None),
+        ] {
+            let convert = |from: &FieldType| convert_for_column(empty.clone(), from, &ty, "c", &ctx);
+            assert_eq!(convert(&ty), Ok(empty.clone()));
+            assert!(convert(&types::binary(0)).is_err());
+        }
     }
 }

@@ -51,7 +51,7 @@ async fn statement_without_tables_does_not_begin_a_transaction() {
     assert_eq!(fails(a, "DELETE FROM t").await, 1792);
     ok(a, "START TRANSACTION READ ONLY").await;
     ok(a, "SELECT * FROM t FOR SHARE").await;
-    ok(a, "SELECT * FROM t FOR UPDATE").await;
+    assert_eq!(fails(a, "SELECT * FROM t FOR UPDATE").await, 1792);
     ok(a, "COMMIT").await;
     ok(a, "SET autocommit = 0").await;
     ok(a, "SELECT @@version").await;

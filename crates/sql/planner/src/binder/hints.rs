@@ -119,9 +119,9 @@ impl Binder<'_> {
                 let lower = name.to_lowercase();
                 if !self.has_visible_index(table, &lower) {
                     let missing = Error::key_does_not_exist(name, &table.info.name);
-                    // The hint does not make an invisible index usable, so the result is still right.
+                    // A stored view keeps running. Its hint does not make the invisible index usable.
                     match table.info.index(&lower).map(|index| index.state) {
-                        Some(SchemaState::Public) => self.env.warn(missing),
+                        Some(SchemaState::Public) if !self.views.is_empty() => self.env.warn(missing),
                         _ => return Err(missing),
                     }
                 }

@@ -13,22 +13,13 @@ use super::with_programs::written_tables;
 use crate::context::SessionContext;
 use crate::txn::StatementTxn;
 
-/// Fails with error 1792 or 1290 if the statement may not write its tables. FOR UPDATE changes no data, so it
-/// only gets 1792 as a warning. The caller must hold the tables' metadata locks, as for
-/// `SessionContext::check_writable`.
-pub fn check_read_only(
-    ctx: &mut SessionContext,
-    statement: &Statement,
-    tables: &StatementTables,
-) -> Result<()> {
-    check_writes(ctx, statement, tables)?;
-    if ctx.txn.runs_read_only(&ctx.vars) && statement.walk(&mut PermanentTables { ctx, tables }).is_break() {
-        ctx.warnings.warn(&Error::read_only_transaction());
+/// Fails with error 1792 or 1290 if the statement may not write or lock its tables. The caller must hold
+/// their metadata locks, as for `SessionContext::check_writable`.
+pub fn check_read_only(ctx: &SessionContext, statement: &Statement, tables: &StatementTables) -> Result<()> {
+    let mut permanent = PermanentTables { ctx, tables };
+    if ctx.txn.runs_read_only(&ctx.vars) && statement.walk(&mut permanent).is_break() {
+        return Err(Error::read_only_transaction());
     }
-    Ok(())
-}
-
-fn check_writes(ctx: &SessionContext, statement: &Statement, tables: &StatementTables) -> Result<()> {
     let uses_temporary = || {
         tables
             .used()

@@ -25,31 +25,11 @@ pub(super) fn leading_target(tree: &FromTree, targets: &[usize]) -> Option<usize
 }
 
 /// Puts the targets of a multi-table DELETE in the order of FROM, in which MySQL deletes from them if that is the join
-/// order. The written order is kept if it meets fewer foreign keys with a parent first, because released versions used
-/// it.
-pub(super) fn order_deletions(block: &QueryBlock, tree: &FromTree, targets: &mut Vec<usize>) {
+/// order.
+pub(super) fn order_deletions(tree: &FromTree, targets: &mut [usize]) {
     let mut joined = Vec::new();
     tree.sources(&mut joined);
-    joined.retain(|source| targets.contains(source));
-    let restricts = |child: usize, parent: usize| {
-        let (child, parent) = (block.sources[child].table()?, block.sources[parent].table()?);
-        let mut keys = child.info.foreign_keys.own.iter();
-        keys.find(|key| {
-            !key.on_delete.changes_rows() && key.parent.is_some_and(|to| to.table == parent.info.id)
-        })
-    };
-    let obstacles = |order: &[usize]| {
-        let children_after = |at: usize| {
-            order[at + 1..]
-                .iter()
-                .filter_map(|child| restricts(*child, order[at]))
-                .count()
-        };
-        (0..order.len()).map(children_after).sum::<usize>()
-    };
-    if obstacles(&joined) < obstacles(targets) + usize::from(block.outer_joins) {
-        *targets = joined;
-    }
+    targets.sort_by_key(|target| joined.iter().position(|source| source == target));
 }
 
 /// Gives an effect (`Expr::has_effect`) and a place in `conditions` to each condition of an UPDATE or DELETE

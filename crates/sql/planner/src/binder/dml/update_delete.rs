@@ -301,7 +301,7 @@ pub(in crate::binder) fn bind_delete(mut binder: Binder<'_>, delete: &Delete) ->
         .map(|source| binder.deleted_source(level, source));
     let mut sources: Vec<usize> = sources.collect::<Result<_>>()?;
     if sources.len() > 1 {
-        order_deletions(&binder.blocks[level], &tree, &mut sources);
+        order_deletions(&tree, &mut sources);
     }
     let mut targets = Vec::with_capacity(sources.len());
     for source in &sources {
