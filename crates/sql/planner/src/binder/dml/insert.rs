@@ -72,6 +72,9 @@ pub(in crate::binder) fn bind_insert(mut binder: Binder<'_>, insert: &Insert) ->
             row.source(&mut binder, query, &mut read)?
         }
     };
+    if let (Some(query), Some(_)) = (&query, updates) {
+        read.find_namesakes(query, table, alias);
+    }
     let checks: Arc<[RowCheck]> = destination.checks.into();
     let base = &*destination.table.info;
     let RowDefaults { defaults, late } = row_defaults(env, base, |at| columns.contains(&at))?;

@@ -11,7 +11,8 @@ use ilmenite_types::FieldType;
 
 use super::assignment::{find_column, own_source};
 use crate::binder::{Binder, VisibleColumn};
-use crate::logical::source::{DerivedColumn, SourceKind, same_name};
+use crate::logical::query::{LogicalBody, LogicalQuery};
+use crate::logical::source::{DerivedColumn, Source, SourceKind, same_name};
 
 /// The columns of the source query's tables that ON DUPLICATE KEY UPDATE references.
 #[derive(Default)]
@@ -19,6 +20,9 @@ pub(super) struct SourceColumns {
     /// The column names as written in the statement, without duplicates.
     pub names: Vec<ColumnRef>,
     pub types: Vec<FieldType>,
+    /// The columns of the query's tables that have the name of a target column. They are never read, because
+    /// a name that could mean either column is ambiguous.
+    namesakes: Vec<Source>,
 }
 
 impl SourceColumns {
@@ -60,6 +64,44 @@ impl SourceColumns {
         }
     }
 
+    /// Finds the columns of the tables of the bound `query` that share their name with a column of `table`,
+    /// which is the target under the name `alias`.
+    pub(super) fn find_namesakes(&mut self, query: &LogicalQuery, table: &ResolvedTable, alias: &str) {
+        match &query.body {
+            LogicalBody::Sorted { input, .. } => return self.find_namesakes(input, table, alias),
+            // The tables of a query with aggregation are out of scope.
+            LogicalBody::Select(select) if !select.grouped => {}
+            _ => return,
+        }
+        let (mut qualified, mut others, mut database) = (Vec::new(), Vec::new(), None);
+        for source in query
+            .block
+            .sources
+            .iter()
+            .filter(|source| source.read_for.is_none())
+        {
+            let mut columns = &mut others;
+            if same_name(&source.alias, alias) {
+                columns = &mut qualified;
+                database.clone_from(&source.database);
+            }
+            let names = table.info.public_columns().map(|column| &column.name.original);
+            for (name, ty) in names
+                .filter_map(|name| source.find(name))
+                .map(|at| source.column(at))
+            {
+                columns.push(derived_column(name, ty));
+            }
+        }
+        for (alias, database, columns) in [(alias, database, qualified), ("", None, others)] {
+            if !columns.is_empty() {
+                let (width, kind) = (columns.len(), SourceKind::Derived { query: None, columns });
+                self.namesakes
+                    .push(Source::new(alias.to_owned(), database, width, kind));
+            }
+        }
+    }
+
     /// Makes the referenced columns of the INSERT's source query resolvable by name, by adding each to the
     /// query block as a separate single-column FROM entry.
     pub(super) fn add_sources(
@@ -69,16 +111,16 @@ impl SourceColumns {
         table: &ResolvedTable,
         visible: &mut Vec<VisibleColumn>,
     ) -> Result<()> {
+        for source in &self.namesakes {
+            let at = binder.blocks[level].sources.len();
+            visible.extend((0..source.slots.len()).map(|column| VisibleColumn::new(at, column)));
+            binder.blocks[level].sources.push(source.clone());
+        }
         for (name, ty) in self.names.iter().zip(&self.types) {
             let at = binder.blocks[level].sources.len();
             let kind = SourceKind::Derived {
                 query: None,
-                columns: vec![DerivedColumn {
-                    name: name.name.clone(),
-                    field_type: ty.clone(),
-                    coercibility: Coercibility::Implicit,
-                    never_null: false,
-                }],
+                columns: vec![derived_column(&name.name, ty)],
             };
             let alias = &name.table;
             let mut source = own_source(table, alias.as_deref().unwrap_or_default(), kind);
@@ -91,6 +133,15 @@ impl SourceColumns {
             }
         }
         Ok(())
+    }
+}
+
+fn derived_column(name: &str, ty: &FieldType) -> DerivedColumn {
+    DerivedColumn {
+        name: name.to_owned(),
+        field_type: ty.clone(),
+        coercibility: Coercibility::Implicit,
+        never_null: false,
     }
 }
 
