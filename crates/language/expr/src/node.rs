@@ -179,7 +179,8 @@ pub enum Op {
     Bound(usize),
     /// A wrapper around a volatile select list item, such as `RAND()`. Volatile expressions normally never
     /// compare equal. With the wrapper, the item's copies in GROUP BY and ORDER BY compare equal to the item,
-    /// so it is evaluated only once per row.
+    /// so it is evaluated only once per row. A constant key of ROLLUP has the wrapper too, so that it differs
+    /// from other literals with its value.
     Selected(Arc<()>),
     Row,
     Subquery {

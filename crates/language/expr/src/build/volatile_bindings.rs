@@ -47,6 +47,11 @@ impl Expr {
         if !self.is_volatile() || matches!(self.op, Op::Subquery { .. }) {
             return self;
         }
+        self.into_identified()
+    }
+
+    /// Wraps the expression in [`Op::Selected`], so that it equals only its own copies.
+    pub fn into_identified(self) -> Expr {
         let mut selected = like(&self, Op::Selected(Arc::new(())));
         selected.args.push(self);
         selected

@@ -1,5 +1,6 @@
 //! Binds the clauses of a SELECT, in the order that name resolution requires.
 
+mod constant_keys;
 mod functional_dependency;
 mod grouping;
 mod nullability;
@@ -64,9 +65,15 @@ impl Binder<'_> {
             split_where(&self.blocks[level], condition, &mut conditions)?;
         }
         self.blocks[level].rollup = select.rollup;
+        if select.rollup {
+            self.blocks[level].identify_view_constants();
+        }
         self.name_windows(level, &select.windows)?;
         let mut items = self.select_list(level, select, tail)?;
-        let keys = self.group_keys(level, &select.group_by)?;
+        let mut keys = self.group_keys(level, &select.group_by)?;
+        if select.rollup {
+            self.blocks[level].identify_constant_keys(&mut keys, &mut items);
+        }
         self.blocks[level].grouped.clone_from(&keys);
         let mut having = Vec::new();
         if let Some(ast) = &select.having {

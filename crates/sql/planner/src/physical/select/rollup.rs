@@ -3,7 +3,7 @@
 //! keys and the level.
 
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::Expr;
+use ilmenite_expr::{Expr, Op};
 use ilmenite_plan::{Node, NodeKind, expr_text};
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 
@@ -47,7 +47,11 @@ fn key_at(slot: usize, key: &Expr) -> Expr {
 pub(super) fn grouping_of(args: &[Expr], keys: &[Expr]) -> Result<Expr> {
     let mut positions = Vec::with_capacity(args.len());
     for (number, arg) in args.iter().enumerate() {
-        let position = keys.iter().position(|key| same_expr(key, arg));
+        // A constant key is wrapped, but GROUPING can name it by its literal.
+        let is_named = |key: &Expr| {
+            same_expr(key, arg) || matches!(key.op, Op::Selected(_)) && same_expr(&key.args[0], arg)
+        };
+        let position = keys.iter().position(is_named);
         positions.push(position.ok_or_else(|| Error::not_in_grouping(number + 1))?);
     }
     Ok(is_left_out(&positions, keys.len()))
