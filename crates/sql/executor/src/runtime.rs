@@ -380,14 +380,17 @@ impl<'a> SubqueryRunner<'a> {
 
     async fn prepare_one(&self, rt: &Runtime<'_>, id: usize, row: &[Datum]) -> Result<()> {
         let plan = self.plan(id)?;
-        let nested = EvalRequirements::of(&plan.outer).subqueries;
-        if !nested.is_empty() {
-            self.prepare(rt, &nested, row).await?;
-        }
-        let mut outer = Vec::with_capacity(plan.outer.len());
-        for expr in &plan.outer {
-            outer.push(expr.eval(row, &rt.eval)?);
-        }
+        let needs = EvalRequirements::of(&plan.outer);
+        let values = || {
+            plan.outer
+                .iter()
+                .map(|expr| expr.eval(row, &rt.eval))
+                .collect::<Result<Row>>()
+        };
+        let outer = match needs.nothing() {
+            true => values()?,
+            false => Box::pin(rt.evaluate(&needs, row, values)).await?,
+        };
         let mut key = Vec::new();
         for (value, expr) in outer.iter().zip(&plan.outer) {
             // Build the subquery cache key from the exact outer values, because the subquery may return

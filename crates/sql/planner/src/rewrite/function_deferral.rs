@@ -11,7 +11,10 @@ use ilmenite_plan::expr_analysis::walk;
 use ilmenite_plan::expr_text;
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
-use crate::condition::{constant_one, equality, expr_bytes, has_op, is_stored_call, same_expr, walk_mut};
+use crate::condition::{
+    constant_one, equality, expr_bytes, has_op, has_subquery, is_stored_call, over_columns, same_expr,
+    walk_mut,
+};
 use crate::context::PlanEnv;
 use crate::logical::block::QueryBlock;
 use crate::logical::query::{LogicalBody, LogicalQuery};
@@ -32,16 +35,16 @@ pub(super) fn apply(plan: &mut LogicalPlan, env: &PlanEnv<'_>) -> Result<bool> {
         read_for_duplicates(plan),
     );
     plan.bottom_up(env, &mut |query| {
-        let excluded = if root == Some(std::ptr::from_ref(query)) {
+        let repeated = if root == Some(std::ptr::from_ref(query)) {
             for_duplicates
         } else {
             0
         };
         let mut changed = false;
-        for source in (0..query.block.sources.len()).filter(|source| excluded >> source & 1 == 0) {
+        for source in 0..query.block.sources.len() {
             for (column, item) in deferrable_items(&mut query.block, source) {
                 env.eval.check_cancelled()?;
-                changed |= defer(query, (source, column), item, env)?;
+                changed |= defer(query, (source, column), item, repeated >> source & 1 == 1, env)?;
             }
         }
         Ok(changed)
@@ -81,14 +84,9 @@ fn deferrable_items(block: &mut QueryBlock, source: usize) -> Vec<(usize, Expr)>
     let Some(select) = query.plain_select().filter(|_| !is_materialized) else {
         return Vec::new();
     };
-    let must_stay = |op: &Op| match op {
-        Op::StoredFunction(_) | Op::Bound(_) => false,
-        Op::Subquery { .. } => true,
-        op => op.is_volatile(),
-    };
     let is_deferrable = |item: &Expr| {
         has_op(item, is_stored_call)
-            && !has_op(item, must_stay)
+            && !must_stay(item)
             && item.depth() <= MAX_DEPTH
             && expr_bytes(item) <= MAX_BYTES
             && !select.order.iter().any(|(key, _)| same_expr(key, item))
@@ -100,11 +98,33 @@ fn deferrable_items(block: &mut QueryBlock, source: usize) -> Vec<(usize, Expr)>
         .collect()
 }
 
+/// Returns whether an item has a part that can neither move to the reader nor become an input of the moved
+/// item.
+fn must_stay(expr: &Expr) -> bool {
+    match &expr.op {
+        _ if is_random_input(expr) => false,
+        Op::StoredFunction(_) | Op::Bound(_) => expr.args.iter().any(must_stay),
+        Op::Subquery { .. } => true,
+        op => op.is_volatile() || expr.args.iter().any(must_stay),
+    }
+}
+
+/// Returns whether this is a call such as `RAND()`. It stays in the derived table, so that each row has one
+/// value.
+fn is_random_input(expr: &Expr) -> bool {
+    expr.op.is_volatile()
+        && matches!(expr.op, Op::Func(_))
+        && !expr.has_effect()
+        && expr.args.iter().all(|arg| arg.const_value().is_some())
+}
+
 /// Replaces the references to a column of a derived table with `item`, which is the column's definition.
+/// `is_read_for_duplicates` means that ON DUPLICATE KEY UPDATE reads the table.
 fn defer(
     query: &mut LogicalQuery,
     (source, column): (usize, usize),
     item: Expr,
+    is_read_for_duplicates: bool,
     env: &PlanEnv<'_>,
 ) -> Result<bool> {
     let unused = Expr::constant(Datum::Null, item.field_type().clone());
@@ -116,7 +136,11 @@ fn defer(
                 references += usize::from(is_reference(&node.op))
             })
         });
-        if is_joined_on(query, source, &is_reference) || !env.may_copy(references * expr_bytes(&item)) {
+        let repeats_calls = is_read_for_duplicates || is_joined_on(query, source, &is_reference);
+        if repeats_calls && is_filtered_first(query, source, &is_reference) {
+            return Ok(false);
+        }
+        if !env.may_copy(references * expr_bytes(&item)) {
             return Ok(false);
         }
         let value = over_derived_row(&mut query.block, source, item)?;
@@ -139,9 +163,8 @@ fn defer(
     Ok(true)
 }
 
-/// Returns whether a join or a subquery needs the column's value. The function would then run for each pair of
-/// rows, rather than for each row. A join does not count if an equality on other columns finds its pairs.
-fn is_joined_on(query: &LogicalQuery, source: usize, is_reference: &dyn Fn(&Op) -> bool) -> bool {
+/// Returns the predicates of the query's WHERE and ON clauses.
+fn conditions_of(query: &LogicalQuery) -> Vec<&Expr> {
     let mut conditions = Vec::new();
     if let LogicalBody::Select(select) = &query.body {
         conditions.extend(&select.conditions);
@@ -150,6 +173,45 @@ fn is_joined_on(query: &LogicalQuery, source: usize, is_reference: &dyn Fn(&Op) 
             .iter()
             .for_each(|tree| tree.conditions(&mut conditions));
     }
+    conditions
+}
+
+/// Returns whether predicate pushdown applies all predicates on the source's other columns before its select
+/// list, so that a function there runs for no row that they reject.
+fn is_filtered_first(query: &mut LogicalQuery, source: usize, is_reference: &dyn Fn(&Op) -> bool) -> bool {
+    let may_skip_rows = query
+        .block
+        .query_of_mut(source)
+        .is_some_and(LogicalQuery::may_skip_rows);
+    let block = &query.block;
+    let plain_column = |slot: usize, column: &Expr| {
+        let items = &block.query_of(source)?.plain_select()?.items;
+        let item = &items[block.sources[source].column_at(slot)?];
+        matches!(item.op, Op::Column { .. }).then(|| column.clone())
+    };
+    let is_pushed = |condition: &Expr| {
+        may_skip_rows
+            && !condition.is_volatile()
+            && !has_subquery(condition)
+            && over_columns(condition, &plain_column).is_some()
+    };
+    let reads_column = |condition: &Expr| {
+        let mut found = false;
+        block.inspect(condition, &mut |node| {
+            found |= is_reference(&node.op);
+            true
+        });
+        found
+    };
+    let is_filter =
+        |condition: &&Expr| block.sources_of(condition) == 1 << source && !reads_column(condition);
+    conditions_of(query).into_iter().filter(is_filter).all(is_pushed)
+}
+
+/// Returns whether a join or a subquery needs the column's value. The function would then run for each pair
+/// of rows, rather than for each row. A join does not count if an equality on other columns finds its pairs.
+fn is_joined_on(query: &LogicalQuery, source: usize, is_reference: &dyn Fn(&Op) -> bool) -> bool {
+    let mut conditions = conditions_of(query);
     conditions.retain(|condition| query.block.sources_of(condition).count_ones() > 1);
     let finds_pairs = |condition: &&Expr| {
         !has_op(condition, is_reference)
@@ -212,7 +274,8 @@ fn never_null_item(query: &LogicalQuery) -> Option<Expr> {
 
 fn expose_inputs(block: &mut QueryBlock, source: usize, expr: &mut Expr) -> Result<()> {
     let is_lateral = matches!(block.sources[source].kind, SourceKind::Lateral { .. });
-    if matches!(expr.op, Op::Column { .. }) || is_lateral && matches!(expr.op, Op::Outer { .. }) {
+    let is_outer_row = is_lateral && matches!(expr.op, Op::Outer { .. });
+    if matches!(expr.op, Op::Column { .. }) || is_outer_row || is_random_input(expr) {
         *expr = exposed(block, source, expr)?;
     }
     expr.args
