@@ -50,3 +50,14 @@ impl Default for BuildOptions {
         }
     }
 }
+
+/// The place of an expression, as far as it affects compilation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ExprUse {
+    Query,
+    /// A statement that writes in strict mode.
+    StrictWrite,
+    /// A table definition. Rows and keys depend on such an expression, so it must keep compiling and keep its
+    /// value.
+    Definition,
+}

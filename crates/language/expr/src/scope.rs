@@ -12,6 +12,7 @@ use ilmenite_types::FieldType;
 
 use crate::agg::call::AggregateCall;
 use crate::node::{Coercibility, Expr, SubqueryUse};
+use crate::options::ExprUse;
 use crate::window::WindowCall;
 
 /// A column name of the form `[[schema.]table.]column`, in the letter case used in the statement.
@@ -49,6 +50,9 @@ pub struct BoundSubquery {
     pub id: SubqueryId,
     /// The type and collation coercibility of each output column.
     pub columns: Vec<(FieldType, Coercibility)>,
+    /// The output columns that are constants, with their positions.
+    pub constants: Vec<(usize, Expr)>,
+    pub has_tables: bool,
     /// Whether the subquery returns the same rows for every outer row.
     pub fixed: bool,
     /// Whether the subquery has side effects. See [`Expr::has_effect`].
@@ -63,6 +67,10 @@ pub trait Scope {
     /// Resolves a name to an `Expr::column`, an `Expr::outer` or the expression of an alias. Fails with error
     /// 1054 if the name is unknown, or 1052 if it is ambiguous.
     fn column(&mut self, name: &ColumnName<'_>) -> Result<Expr>;
+
+    fn usage(&self) -> ExprUse {
+        ExprUse::Query
+    }
 
     /// Returns the distance of a VECTOR index on `column`, if that is a column of a table.
     fn indexed_metric(&self, _column: &Expr) -> Option<ilmenite_vector::Metric> {

@@ -10,6 +10,8 @@ pub enum TextForm {
     /// A non-negative BIGINT, or not a number at all.
     #[default]
     Plain,
+    /// A date with delimiters and a four-digit year, but no time of day. As a number, it is like `Plain`.
+    Date,
     /// A date with a time of day. As a number, it is like `Plain`.
     DateTime,
     /// An integer that only BIGINT UNSIGNED holds.
@@ -38,7 +40,13 @@ impl TextForm {
         match (digits, text.get(digits)) {
             (19.., _) | (_, Some(b'.' | b'e' | b'E')) | (0, Some(b'-' | b'+' | ..=b' ')) => {}
             (14, None) => return TextForm::DateTime,
-            (1..=4, Some(b'-' | b'/')) if has_time_of_day(&text[digits..]) => return TextForm::DateTime,
+            (1..=4, Some(b'-' | b'/')) => {
+                return match after_day(&text[digits..]) {
+                    Some([b' ' | b'T', ..]) => TextForm::DateTime,
+                    Some([]) if digits == 4 => TextForm::Date,
+                    _ => TextForm::Plain,
+                };
+            }
             _ => return TextForm::Plain,
         }
         let (number, len) = value::double_prefix(text);
@@ -53,11 +61,11 @@ impl TextForm {
     }
 }
 
-/// Returns whether the part of a date after its year, such as `-01-31 12:00`, continues after the day.
-fn has_time_of_day(mut rest: &[u8]) -> bool {
+/// Returns the text after the day, given the part of a date after its year, such as `-01-31 12:00`.
+fn after_day(mut rest: &[u8]) -> Option<&[u8]> {
     for _ in ["month", "day"] {
         let [b'-' | b'/', field @ ..] = rest else {
-            return false;
+            return None;
         };
         rest = &field[field
             .iter()
@@ -65,5 +73,5 @@ fn has_time_of_day(mut rest: &[u8]) -> bool {
             .take_while(|byte| byte.is_ascii_digit())
             .count()..];
     }
-    matches!(rest, [b' ' | b'T', ..])
+    Some(rest)
 }

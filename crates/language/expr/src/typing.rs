@@ -9,5 +9,5 @@ pub(crate) mod control_flow;
 mod fixed_scale;
 pub(crate) mod parameter;
 pub(crate) mod pattern;
-mod temporal_operands;
+pub(crate) mod temporal_operands;
 pub(crate) mod time;

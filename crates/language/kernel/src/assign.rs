@@ -13,7 +13,6 @@ use ilmenite_types::{
 
 use crate::cast;
 use crate::context::EvalContext;
-use crate::mode::SqlMode;
 use crate::types::{self, EvalType};
 use crate::value::{self, json};
 
@@ -335,13 +334,9 @@ impl ColumnConverter<'_> {
         let mode = self.ctx.sql_mode;
         let flags = value::date_flags(mode);
         let parsed = self.parse_time(
-            value,
+            &value::for_parsing(value, self.ctx),
             kind,
-            if mode.has(SqlMode::TIME_TRUNCATE_FRACTIONAL) {
-                6
-            } else {
-                fsp
-            },
+            value::parsed_fsp(fsp, self.ctx),
         );
         let time = match parsed {
             Some((time, truncated)) => {
@@ -408,18 +403,11 @@ impl ColumnConverter<'_> {
 
     fn duration(&self, value: &Datum) -> Result<Datum> {
         let fsp = self.ty.decimal.clamp(0, 6) as u8;
-        let read_fsp = if self.ctx.sql_mode.has(SqlMode::TIME_TRUNCATE_FRACTIONAL) {
-            6
-        } else {
-            fsp
-        };
-        let truncated = |time: Duration| -> Result<Datum> {
-            let unit = 10i64.pow(6 - u32::from(fsp));
-            Ok(Datum::Duration(Duration::from_micros(
-                time.micros() / unit * unit,
-                fsp,
-            )?))
-        };
+        let (value, read_fsp) = (
+            &*value::for_parsing(value, self.ctx),
+            value::parsed_fsp(fsp, self.ctx),
+        );
+        let truncated = |time: Duration| Ok(Datum::Duration(time.truncate_to_fsp(fsp)));
         let parsed = match value {
             Datum::Bytes(b) => Duration::parse(b, read_fsp),
             Datum::Int(n) => Duration::from_number(*n, read_fsp),

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use ilmenite_error::{Error, Result};
 use ilmenite_types::rounding::{round_fraction, round_scaled};
 use ilmenite_types::{
-    Charset, DateFlags, Datum, Decimal, FieldType, FixedBinaryType, Json, Time, TimeKind, TypeCode,
+    Charset, DateFlags, Datum, Decimal, FieldType, FixedBinaryType, Json, TimeKind, TypeCode,
 };
 
 use crate::assign::convert_for_column;
-use crate::context::{EvalContext, StatementFacts};
+use crate::context::EvalContext;
 use crate::types::{self, EvalType};
 use crate::value::{self, json};
 
@@ -52,8 +52,7 @@ pub enum CastTarget {
     /// The string with each byte of invalid UTF-8 replaced by a sequence of Unicode noncharacters, for comparison.
     /// Collations would give such a byte the weight of U+FFFD, and so make it equal to real text.
     Escaped,
-    /// The value that a column with this name and type would store. In strict mode, a value that does not fit
-    /// fails even a query.
+    /// The value that a column with this name and type would store.
     Column {
         name: String,
         ty: Box<FieldType>,
@@ -77,18 +76,11 @@ pub enum CastTarget {
         any_day: bool,
     },
     /// A constant that is compared with the temporal column `column`, and is no valid `kind` of value. The value is
-    /// unchanged, but raises a warning, which fails a strict write.
+    /// unchanged, but raises a warning, which fails a strict write. The SQL mode decides about a zero month
+    /// or day.
     InvalidTime {
         kind: &'static str,
         column: Box<str>,
-    },
-    /// The datetime with which a compared constant begins. The rest of the constant raises a warning. Unlike in
-    /// MySQL, that does not fail a strict write, because released versions run such writes.
-    TruncatedTime(Time),
-    /// The unchanged value, with the warning that storing it in a column of this name and type would raise.
-    Checked {
-        name: String,
-        ty: Box<FieldType>,
     },
     Year,
     /// The value that a YEAR column would store, with two-digit years expanded. An out-of-range number is
@@ -128,10 +120,9 @@ impl CastTarget {
             CastTarget::Decimal { precision, scale } => format!("DECIMAL({precision},{scale})"),
             CastTarget::Char { length, .. } => with("CHAR", *length),
             CastTarget::Text { .. } | CastTarget::Escaped => "CHAR".into(),
-            CastTarget::Column { ty, .. } | CastTarget::Checked { ty, .. } => CastTarget::for_type(ty).name(),
+            CastTarget::Column { ty, .. } => CastTarget::for_type(ty).name(),
             CastTarget::ParameterTime { kind, .. } => kind.as_str().to_uppercase(),
             CastTarget::InvalidTime { kind, .. } => kind.to_uppercase(),
-            CastTarget::TruncatedTime(_) => "DATETIME".into(),
             CastTarget::Binary { length } => with("BINARY", *length),
             CastTarget::Time {
                 kind: TimeKind::Date, ..
@@ -232,12 +223,15 @@ pub fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalContext)
         CastTarget::Char { length, charset } => to_char(x, from, *length, charset, ctx)?,
         CastTarget::Text { charset } => to_valid_text(&value::text_of(x, from), charset)?,
         CastTarget::Escaped => ctx.made(Datum::Bytes(escape_invalid(value::text_of(x, from))))?,
-        CastTarget::Column { name, ty } => to_column(x, from, ty, name, ctx)?,
+        CastTarget::Column { name, ty } => convert_for_column(x.clone(), from, ty, name, ctx)?,
         CastTarget::Binary { length } => to_binary(value::binary_of(x, from), *length, ctx)?,
-        CastTarget::FixedBinary(kind) => value::to_fixed_binary(x, from, *kind).unwrap_or_else(|| {
-            ctx.warn(Error::incorrect_time(kind.name(), show(x)));
-            Datum::Null
-        }),
+        CastTarget::FixedBinary(kind) => match value::to_fixed_binary(x, from, *kind) {
+            Some(converted) => converted,
+            None => {
+                ctx.lossy(Error::incorrect_time(kind.name(), show(x)))?;
+                Datum::Null
+            }
+        },
         CastTarget::Time { kind, fsp } => {
             let flags = match x {
                 // A value that is already temporal, such as one read from a column, may be a zero date in any
@@ -251,7 +245,7 @@ pub fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalContext)
             }
         }
         CastTarget::Duration { fsp } => match value::to_duration(&value::by_name(x, from), ctx)? {
-            Some(duration) => Datum::Duration(duration.round_to_fsp(*fsp)),
+            Some(duration) => Datum::Duration(value::duration_with_fsp(duration, *fsp, ctx)),
             None => Datum::Null,
         },
         CastTarget::ParameterTime { kind, any_day } => {
@@ -261,16 +255,8 @@ pub fn cast(x: &Datum, from: &FieldType, target: &CastTarget, ctx: &EvalContext)
             value::to_time_of(x, *kind, fsp, flags, ctx)?.map_or(Datum::Null, Datum::Time)
         }
         CastTarget::InvalidTime { kind, column } => {
-            ctx.lossy(Error::incorrect_time_for_column(kind, show(x), column, 1))?;
-            x.clone()
-        }
-        CastTarget::TruncatedTime(time) => {
-            ctx.warn(Error::truncated_wrong_value("datetime", show(x)));
-            Datum::Time(*time)
-        }
-        CastTarget::Checked { name, ty } => {
-            if let Err(error) = convert_for_column(x.clone(), from, ty, name, &as_write(ctx)) {
-                ctx.warn(error);
+            if *kind == "time" || !value::is_date_number(x, value::date_flags(ctx.sql_mode)) {
+                ctx.lossy(Error::incorrect_time_for_column(kind, show(x), column, 1))?;
             }
             x.clone()
         }
@@ -314,10 +300,10 @@ fn to_binary(text: Bytes, length: Option<usize>, ctx: &EvalContext) -> Result<Da
         }
         Some(n) if text.len() < n => {
             if n as u64 > ctx.max_allowed_packet {
-                ctx.warn(Error::allowed_packet_overflowed(
+                ctx.lossy(Error::allowed_packet_overflowed(
                     "cast_as_binary",
                     ctx.max_allowed_packet,
-                ));
+                ))?;
                 return Ok(Datum::Null);
             }
             let mut padded = text.to_vec();
@@ -348,26 +334,6 @@ fn to_year(x: &Datum, ctx: &EvalContext) -> Result<Datum> {
             .lossy(Error::truncated_wrong_value("YEAR", show(x)))
             .map(|()| Datum::Null),
     }
-}
-
-/// Returns a context with the settings of `ctx`, in which a conversion fails as it would in a write.
-fn as_write(ctx: &EvalContext) -> EvalContext {
-    EvalContext::new(StatementFacts {
-        writes: true,
-        sql_mode: ctx.sql_mode,
-        time_zone: ctx.time_zone.clone(),
-        ..StatementFacts::default()
-    })
-}
-
-fn to_column(x: &Datum, from: &FieldType, ty: &FieldType, name: &str, ctx: &EvalContext) -> Result<Datum> {
-    let before = ctx.warnings.count();
-    let stored = convert_for_column(x.clone(), from, ty, name, ctx)?;
-    if ctx.warnings.count() > before && ctx.sql_mode.is_strict() && !ctx.ignores() {
-        // Repeat the conversion as a write, which turns its warning into an error.
-        convert_for_column(x.clone(), from, ty, name, &as_write(ctx))?;
-    }
-    Ok(stored)
 }
 
 /// Replaces each invalid byte by U+FFFF, which sorts late, and two characters from U+FDD0 on for its halves.

@@ -369,6 +369,7 @@ pub struct EvalContext {
     statement: Arc<StatementFacts>,
     params: Arc<[Datum]>,
     outer: Arc<[Datum]>,
+    stores_result: bool,
 }
 
 impl Deref for EvalContext {
@@ -391,6 +392,7 @@ impl EvalContext {
             statement: Arc::new(statement),
             params: Arc::new([]),
             outer: Arc::new([]),
+            stores_result: false,
         }
     }
 
@@ -434,6 +436,39 @@ impl EvalContext {
         }
     }
 
+    /// Returns a copy of the context for a part of a query whose result is stored, such as a value for a
+    /// program's variable. Strict mode applies to it as to a write.
+    pub fn for_stored_result(&self) -> Self {
+        EvalContext {
+            stores_result: true,
+            ..self.clone()
+        }
+    }
+
+    /// Returns whether a value that does not fit fails the statement.
+    pub fn is_strict(&self) -> bool {
+        (self.writes || self.stores_result) && !self.ignores() && self.sql_mode.is_strict()
+    }
+
+    /// Reports a lossy conversion: as an error if the context [is strict](Self::is_strict), and otherwise as
+    /// a warning.
+    pub fn lossy(&self, error: Error) -> Result<()> {
+        if self.is_strict() {
+            return Err(error);
+        }
+        self.warn(error);
+        Ok(())
+    }
+
+    /// Reports a division by zero. Depending on the SQL mode, it is ignored, a warning or an error. Unless it
+    /// is an error, the result of the division is NULL.
+    pub(crate) fn division_by_zero(&self) -> Result<()> {
+        if self.sql_mode.has(SqlMode::ERROR_FOR_DIVISION_BY_ZERO) {
+            return self.lossy(Error::division_by_zero());
+        }
+        Ok(())
+    }
+
     pub fn params(&self) -> &[Datum] {
         &self.params
     }
@@ -464,29 +499,6 @@ impl StatementFacts {
         self.sets_last_insert_id.store(false, Ordering::Relaxed);
         self.row_number.store(1, Ordering::Relaxed);
         *self.random.lock() = RandomState::default();
-    }
-
-    /// Returns whether a value that does not fit fails the statement.
-    pub fn is_strict(&self) -> bool {
-        self.writes && !self.ignores() && self.sql_mode.is_strict()
-    }
-
-    /// Reports a lossy conversion: as an error for a write in strict mode, and otherwise as a warning.
-    pub fn lossy(&self, error: Error) -> Result<()> {
-        if self.is_strict() {
-            return Err(error);
-        }
-        self.warn(error);
-        Ok(())
-    }
-
-    /// Reports a division by zero. Depending on the SQL mode, it is ignored, a warning or an error. Unless it
-    /// is an error, the result of the division is NULL.
-    pub(crate) fn division_by_zero(&self) -> Result<()> {
-        if self.sql_mode.has(SqlMode::ERROR_FOR_DIVISION_BY_ZERO) {
-            return self.lossy(Error::division_by_zero());
-        }
-        Ok(())
     }
 
     /// Charges a newly computed value to the memory tracker if it is large. The charge lasts until the last

@@ -16,13 +16,16 @@ pub fn date_arith(
     to: &FieldType,
     ctx: &EvalContext,
 ) -> Result<Datum> {
-    if *date == Datum::Null || *amount == Datum::Null || !unit.takes(amount) {
+    if *date == Datum::Null || *amount == Datum::Null {
         return Ok(Datum::Null);
     }
     let overflow = || {
         ctx.lossy(Error::datetime_field_overflow("datetime"))
             .map(|()| Datum::Null)
     };
+    if !unit.takes(amount) {
+        return overflow();
+    }
     let Some(span) = unit.span(amount, ctx)? else {
         return overflow();
     };
@@ -46,17 +49,9 @@ pub fn date_arith(
         });
     }
     let from_text = !matches!(date, Datum::Time(_) | Datum::Duration(_));
-    let time = match date {
-        Datum::Time(t) => *t,
-        other => match value::to_time(other, ctx)? {
-            Some(t) => t,
-            None => return Ok(Datum::Null),
-        },
-    };
-    if time.has_zero_in_date() {
-        ctx.warn(Error::incorrect_time("datetime", time));
+    let Some(time) = value::to_calendar_date(date, ctx)? else {
         return Ok(Datum::Null);
-    }
+    };
     // A date-only string plus an interval of whole days gives a date-only result.
     let date_text = from_text && unit.keeps_dates() && is_date_text(date);
     let moved = add(&time, span);
@@ -198,15 +193,12 @@ pub fn timestamp_diff(a: &Datum, b: &Datum, unit: IntervalUnit, ctx: &EvalContex
     if *a == Datum::Null || *b == Datum::Null {
         return Ok(Datum::Null);
     }
-    let Some(a) = value::to_time(a, ctx)? else {
+    let Some(a) = value::to_calendar_date(a, ctx)? else {
         return Ok(Datum::Null);
     };
-    let Some(b) = value::to_time(b, ctx)? else {
+    let Some(b) = value::to_calendar_date(b, ctx)? else {
         return Ok(Datum::Null);
     };
-    if a.has_zero_in_date() || b.has_zero_in_date() {
-        return Ok(Datum::Null);
-    }
     let (a, b) = (a.with_kind(TimeKind::DateTime), b.with_kind(TimeKind::DateTime));
     let months = |per: i64| b.months_since(&a) / per;
     let exact = |per: i64| b.micros_since(&a).map(|micros| micros / per);

@@ -78,6 +78,11 @@ impl<'p> RecursiveExecutor<'p> {
 #[boxed_async]
 impl Executor for RecursiveExecutor<'_> {
     async fn next(&mut self, rt: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
+        // As in MySQL, the rows are stored, so strict mode rejects a value that is invalid or does not fit.
+        let rt = &Runtime {
+            eval: rt.eval.for_stored_result(),
+            ..*rt
+        };
         loop {
             rt.env.statement.turn().await?;
             if !self.current.next(rt, out).await? {

@@ -84,7 +84,13 @@ async fn evaluate(
     for (at, (expr, target)) in items.iter().enumerate() {
         values.push(Datum::Null);
         let needs = EvalRequirements::of([expr]);
-        values[at] = rt.evaluate(&needs, row, || expr.eval(row, &rt.eval)).await?;
+        // Strict mode applies to the value of a program's variable, but not to the rest of the query.
+        let eval = match target {
+            IntoTarget::Parameter(..) => rt.eval.for_stored_result(),
+            IntoTarget::UserVariable(_) => rt.eval.clone(),
+        };
+        let item = Runtime { eval, ..rt };
+        values[at] = item.evaluate(&needs, row, || expr.eval(row, &item.eval)).await?;
         if Some(at) < last_computed {
             make_visible(&mut rt.eval, target, values[at].clone(), expr)?;
         }

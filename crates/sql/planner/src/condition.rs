@@ -30,13 +30,12 @@ pub(crate) fn split_where(block: &QueryBlock, expr: Expr, into: &mut Vec<Expr>) 
         }
         return Ok(());
     }
-    let Some(source) = source_of_missing_date(block, &expr) else {
+    let Some(may_lack) = tests_required_date(block, &expr) else {
         split_and(expr, into);
         return Ok(());
     };
     let zero = Expr::constant(Datum::Int(0), FieldType::new(TypeCode::LongLong));
     let is_zero = comparison(CmpOp::Eq, expr.args[0].clone(), zero)?;
-    let may_lack = (block.optional >> source) & 1 == 1;
     into.push(match may_lack {
         true => either(&expr, [expr.clone(), is_zero].into_iter()),
         false => is_zero,
@@ -44,22 +43,25 @@ pub(crate) fn split_where(block: &QueryBlock, expr: Expr, into: &mut Vec<Expr>) 
     Ok(())
 }
 
-/// Returns the FROM entry that contains column `d`, if the predicate is `d IS NULL` and `d` is a NOT NULL
-/// DATE or DATETIME column of a base table. View columns do not qualify.
-fn source_of_missing_date(block: &QueryBlock, condition: &Expr) -> Option<usize> {
+/// Returns whether an outer join can make `d` NULL, if the predicate is `d IS NULL` and `d` is a NOT NULL
+/// DATE or DATETIME column of a base table or of an outer query. View columns of this query do not qualify.
+fn tests_required_date(block: &QueryBlock, condition: &Expr) -> Option<bool> {
     let (Op::IsNull { negated: false }, [date]) = (&condition.op, &condition.args[..]) else {
         return None;
     };
-    let Op::Column { slot, .. } = &date.op else {
-        return None;
+    let is_required_date =
+        |ty: &FieldType| matches!(ty.tp, TypeCode::Date | TypeCode::DateTime) && ty.is_not_null();
+    let slot = match date.op {
+        Op::Column { slot, .. } => slot,
+        Op::Outer { .. } => return is_required_date(date.field_type()).then_some(true),
+        _ => return None,
     };
-    let (at, column) = block.owner(*slot)?;
+    let (at, column) = block.owner(slot)?;
     let source = &block.sources[at];
     if !matches!(source.kind, SourceKind::Table(_)) || source.read_for.is_some() {
         return None;
     }
-    let ty = source.column(column).1;
-    (matches!(ty.tp, TypeCode::Date | TypeCode::DateTime) && ty.is_not_null()).then_some(at)
+    is_required_date(source.column(column).1).then_some((block.optional >> at) & 1 == 1)
 }
 
 /// The maximum number of conjuncts in the first branch of an OR for which common factors are searched. This

@@ -25,6 +25,8 @@ pub struct ProgramState {
     pub has_error_handler: bool,
     /// Whether the outermost statement that is running triggers or functions is a SELECT.
     pub(crate) is_called_by_select: bool,
+    /// Whether a strict write is waiting for the running program, whose conditions are then strict too.
+    pub has_strict_caller: bool,
     /// The destination of the result of the current query or expression.
     pub result_use: ResultUse,
     /// The session's compiled programs and their plans. The frontend defines the type.

@@ -130,6 +130,13 @@ impl Duration {
         Duration::from_micros_saturating((self.micros + half) / unit * unit, fsp).0
     }
 
+    /// Discards the digits after the first `fsp` fractional digits.
+    pub fn truncate_to_fsp(&self, fsp: u8) -> Duration {
+        let fsp = fsp.min(MAX_FSP);
+        let unit = 10i64.pow(u32::from(MAX_FSP - fsp));
+        Duration::from_parts(self.micros / unit * unit, fsp)
+    }
+
     /// Returns the value as a signed number, such as 123456 for 12:34:56. Fractional seconds are dropped.
     pub fn to_number(&self) -> i64 {
         let number =

@@ -569,7 +569,7 @@ impl Accumulator {
         };
         if text_bytes as u64 > ctx.max_allowed_packet {
             let name = format!("{:?}", call.kind).to_lowercase();
-            ctx.warn(Error::allowed_packet_overflowed(name, ctx.max_allowed_packet));
+            ctx.lossy(Error::allowed_packet_overflowed(name, ctx.max_allowed_packet))?;
             return Ok(Datum::Null);
         }
         Ok(match self {

@@ -129,7 +129,7 @@ impl ExprBuilder<'_> {
         match (name, args) {
             ("IF", [condition, then, otherwise]) => {
                 let case = control_flow::case(self.operands(&[condition, then, otherwise])?, "if")?;
-                self.finish(case)
+                self.finish_choice(case)
             }
             ("IFNULL", [_, _]) | ("COALESCE", [_, ..]) => {
                 let coalesce = control_flow::coalesce(self.operands(args)?, &name.to_lowercase())?;
@@ -137,7 +137,7 @@ impl ExprBuilder<'_> {
             }
             ("NULLIF", [a, b]) => {
                 let (a, b) = (self.operand(a)?, self.operand(b)?);
-                let null_if = control_flow::null_if(a, b)?;
+                let null_if = control_flow::null_if(a, b, self.scope.usage())?;
                 self.finish(null_if)
             }
             ("GROUPING", [_, ..]) => {

@@ -12,6 +12,7 @@ use crate::node::{Expr, Op};
 use crate::options::BuildOptions;
 use crate::scope::ColumnName;
 use crate::typing::compare;
+use crate::typing::temporal_operands::check_times;
 
 /// The number of bytes that a statement may use for copies of expression trees before they are checked
 /// against the memory quota.
@@ -55,6 +56,7 @@ impl ExprBuilder<'_> {
     /// Builds `l op r`. An ordering comparison of rows expands to two tree levels per column, so it is
     /// checked against the depth and memory limits.
     pub(super) fn compared(&self, op: CmpOp, l: Expr, r: Expr) -> Result<Expr> {
+        check_times(&l, &r, self.scope.usage())?;
         if matches!(l.op, Op::Row) && matches!(op, CmpOp::Lt | CmpOp::Le | CmpOp::Gt | CmpOp::Ge) {
             if 2 * values(&l) + l.depth().max(r.depth()) > MAX_DEPTH {
                 return Err(Error::stack_overrun());

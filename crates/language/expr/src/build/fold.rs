@@ -7,11 +7,12 @@ use ilmenite_kernel::context::{EvalContext, StatementFacts};
 use ilmenite_kernel::time_unit::IntervalUnit;
 use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_kernel::value::{TimeConstant, time_of_constant};
-use ilmenite_types::Datum;
+use ilmenite_types::{Datum, TypeCode};
 
 use super::ExprBuilder;
 use crate::TextForm;
 use crate::node::{Coercibility, ConstantOrigin, Expr, Op, Purity};
+use crate::options::ExprUse;
 
 /// The maximum size of an operand or result of constant folding. Larger values are computed at run time,
 /// where evaluation does not hold up other tasks and can be cancelled.
@@ -46,6 +47,19 @@ impl ExprBuilder<'_> {
             (expr.ty.collation, expr.coercibility) = (self.options.collation, Coercibility::Coercible);
         }
         Ok(self.fold(expr))
+    }
+
+    /// Works like `finish` for IF and CASE. If all results are BIT values, the chosen one is returned as bits
+    /// and not as a number, except in a table definition.
+    pub(super) fn finish_choice(&mut self, mut case: Expr) -> Result<Expr> {
+        if case.ty.tp == TypeCode::Bit && self.scope.usage() != ExprUse::Definition {
+            for arg in &mut case.args {
+                if matches!(arg.op, Op::Cast { implicit: true, .. }) && arg.ty.tp == TypeCode::Bit {
+                    *arg = arg.args.remove(0);
+                }
+            }
+        }
+        self.finish(case)
     }
 
     /// Replaces `expr` with its value if the value can never change. An expression that raises an error or

@@ -12,6 +12,7 @@ use super::ExprBuilder;
 use super::volatile_bindings::VolatileBindings;
 use crate::node::{Expr, Op};
 use crate::typing::pattern::Escape;
+use crate::typing::temporal_operands::{check_times, flag_invalid_time};
 use crate::typing::{compare, pattern};
 
 impl ExprBuilder<'_> {
@@ -25,9 +26,12 @@ impl ExprBuilder<'_> {
     fn is_among(&mut self, x: Expr, mut list: Vec<Expr>, negated: bool) -> Result<Expr> {
         if matches!(x.op, Op::Row) {
             self.count_copies(&x, list.len())?;
+            if let [only] = &list[..] {
+                check_times(&x, only, self.scope.usage())?;
+            }
             let equal = list
                 .into_iter()
-                .map(|item| compare::equality(x.clone(), item))
+                .map(|item| compare::comparison(CmpOp::Eq, x.clone(), item))
                 .collect::<Result<Vec<_>>>()?;
             return self.finish(any_or_none(equal, negated));
         }
@@ -36,7 +40,7 @@ impl ExprBuilder<'_> {
         {
             // `a IN (b)` is `a = b`.
             let op = if negated { CmpOp::Ne } else { CmpOp::Eq };
-            return self.finish(compare::comparison(op, x, only)?);
+            return self.finish(self.compared(op, x, only)?);
         }
         let as_moments = compare::are_moments(&x, &list);
         let of_all = compare::collation_among(std::iter::once(&x).chain(&list), "IN")?;
@@ -51,7 +55,10 @@ impl ExprBuilder<'_> {
             }
             let mut left = x.clone();
             let comparer = match as_moments {
-                true => compare::settle_moments(&mut left, &mut item),
+                true => {
+                    flag_invalid_time(&left, &mut item);
+                    compare::settle_moments(&mut left, &mut item)
+                }
                 false => compare::settle_listed(&mut left, &mut item, of_all, all_constant)?,
             };
             match lists.iter_mut().find(|(args, _)| args[0] == left) {

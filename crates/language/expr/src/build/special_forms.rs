@@ -43,7 +43,7 @@ impl ExprBuilder<'_> {
             args.push(self.operand(otherwise)?);
         }
         let case = control_flow::case(args, "CASE")?;
-        Ok(once.around(self.finish(case)?))
+        Ok(once.around(self.finish_choice(case)?))
     }
 
     pub(super) fn trim(&mut self, side: Option<TrimSide>, removed: Option<&Ast>, text: &Ast) -> Result<Expr> {

@@ -9,6 +9,8 @@ use super::ExprBuilder;
 use super::operators::comparison_op;
 use crate::node::{Coercibility, Expr, Op, SubqueryUse};
 use crate::scope::BoundSubquery;
+use crate::typing::parameter::is_temporal;
+use crate::typing::temporal_operands::check_times;
 use crate::typing::{cast, compare};
 
 impl ExprBuilder<'_> {
@@ -78,6 +80,18 @@ impl ExprBuilder<'_> {
         let mut rights = Vec::new();
         for (mut left, (ty, coercibility)) in lefts.into_iter().zip(&bound.columns) {
             let mut right = Expr::column(rights.len(), ty.clone(), "").with_coercibility(*coercibility);
+            let constant = bound.constants.iter().find(|(at, _)| *at == rights.len());
+            match (constant.filter(|_| is_temporal(&left.ty)), usage) {
+                // As in MySQL, `x IN (SELECT constant)` converts the constant as `x = constant` does.
+                (Some((_, constant)), SubqueryUse::In { .. }) if !bound.has_tables => {
+                    right = constant.clone()
+                }
+                (Some((_, constant)), SubqueryUse::In { .. } | SubqueryUse::Row(_)) => {
+                    check_times(&left, constant, self.scope.usage())?;
+                }
+                _ => {}
+            }
+            check_times(&left, &right, self.scope.usage())?;
             comparers.push(compare::settle(&mut left, &mut right, "IN")?);
             rights.push(right);
             args.push(left);

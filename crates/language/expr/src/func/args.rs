@@ -19,9 +19,9 @@ impl<'a> Args<'a> {
     pub(crate) fn call(&self, def: &FuncDef) -> Result<Datum> {
         let value = (def.eval)(self)?;
         match &value {
-            Datum::Bytes(text) if text.len() as u64 > self.ctx.max_allowed_packet => Ok(self.too_long()),
+            Datum::Bytes(text) if text.len() as u64 > self.ctx.max_allowed_packet => self.too_long(),
             Datum::Json(json) if json.as_slice().len() as u64 > self.ctx.max_allowed_packet => {
-                Ok(self.too_long())
+                self.too_long()
             }
             _ => self.ctx.made(value),
         }
@@ -134,6 +134,14 @@ impl<'a> Args<'a> {
         }
     }
 
+    /// Works like `time`, but a zero month or day is invalid too.
+    pub(super) fn calendar_date(&self, at: usize) -> Result<Option<Time>> {
+        match self.by_name(at)? {
+            None => Ok(None),
+            Some(datum) => value::to_calendar_date(&datum, self.ctx),
+        }
+    }
+
     pub(super) fn duration(&self, at: usize) -> Result<Option<Duration>> {
         match self.by_name(at)? {
             None => Ok(None),
@@ -151,16 +159,18 @@ impl<'a> Args<'a> {
     /// `max_allowed_packet`.
     pub(super) fn bounded(&self, len: u64, make: impl FnOnce() -> Vec<u8>) -> Result<Datum> {
         if len > self.ctx.max_allowed_packet {
-            return Ok(self.too_long());
+            return self.too_long();
         }
         check_quota(len, self.ctx)?;
         Ok(Datum::Bytes(make().into()))
     }
 
-    pub(super) fn too_long(&self) -> Datum {
+    /// Returns NULL for a result that exceeds `max_allowed_packet`. A strict write fails instead.
+    pub(super) fn too_long(&self) -> Result<Datum> {
         let max = self.ctx.max_allowed_packet;
-        self.ctx.warn(Error::allowed_packet_overflowed(self.name(), max));
-        Datum::Null
+        self.ctx
+            .lossy(Error::allowed_packet_overflowed(self.name(), max))?;
+        Ok(Datum::Null)
     }
 
     /// Returns the function's name in lower case, as used in error messages.

@@ -141,11 +141,10 @@ fn unix_timestamp(a: &Args<'_>) -> Result<Datum> {
 
 fn from_unixtime(a: &Args<'_>) -> Result<Datum> {
     let seconds = arg!(a.decimal(0));
-    let micros = seconds.checked_mul(&Decimal::from(1_000_000i64))?.to_i64();
-    let micros = match micros {
-        Ok(micros) if !seconds.is_negative() && micros <= 32_536_771_199_999_999 => micros,
-        _ => return Ok(Datum::Null),
-    };
+    let micros = value::micros_of_seconds(&seconds, a.ctx)?;
+    if seconds.is_negative() || micros > 32_536_771_199_999_999 {
+        return Ok(Datum::Null);
+    }
     if a.len() == 2 {
         let format = arg!(a.text(1));
         let time = clock(micros, &a.ctx.time_zone, 6)?;
@@ -155,14 +154,11 @@ fn from_unixtime(a: &Args<'_>) -> Result<Datum> {
 }
 
 fn convert_tz(a: &Args<'_>) -> Result<Datum> {
-    let t = arg!(a.time(0)).with_kind(TimeKind::DateTime);
+    let t = arg!(a.calendar_date(0)).with_kind(TimeKind::DateTime);
     let (from, to) = (arg!(a.string(1)), arg!(a.string(2)));
     let (Some(from), Some(to)) = (time_zone(&from), time_zone(&to)) else {
         return Ok(Datum::Null);
     };
-    if t.has_zero_in_date() {
-        return Ok(Datum::Null);
-    }
     // `CONVERT_TZ` returns a value unconverted if it is outside the Unix timestamp range or in the first
     // second of the epoch.
     let micros = t.after_skipped(&from).unwrap_or(t).to_unix_micros(&from);

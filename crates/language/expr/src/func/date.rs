@@ -88,8 +88,14 @@ fn timestamp(a: &Args<'_>) -> Result<Datum> {
         whole => return Ok(whole),
     };
     let d = arg!(added(a));
-    Ok(t.add_micros(d.micros())
-        .map_or(Datum::Null, |t| Datum::Time(t.with_fsp(a.own_fsp()))))
+    match t.add_micros(d.micros()) {
+        Ok(sum) => Ok(Datum::Time(sum.with_fsp(a.own_fsp()))),
+        Err(_) if t.has_zero_in_date() => Ok(Datum::Null),
+        Err(_) => a
+            .ctx
+            .lossy(Error::datetime_field_overflow("datetime"))
+            .map(|()| Datum::Null),
+    }
 }
 
 fn year(a: &Args<'_>) -> Result<Datum> {
@@ -104,28 +110,16 @@ fn day(a: &Args<'_>) -> Result<Datum> {
     int(arg!(a.time(0)).day().into())
 }
 
-/// Evaluates argument `at` as a calendar date. A date with a zero month or day gives `None` and a warning.
-fn real_date(a: &Args<'_>, at: usize) -> Result<Option<Time>> {
-    let time = a.time(at)?;
-    if let Some(t) = &time
-        && t.has_zero_in_date()
-    {
-        a.ctx.warn(Error::incorrect_time("datetime", t));
-        return Ok(None);
-    }
-    Ok(time)
-}
-
 fn day_of_week(a: &Args<'_>) -> Result<Datum> {
-    int(i64::from((arg!(real_date(a, 0)).weekday() + 1) % 7) + 1)
+    int(i64::from((arg!(a.calendar_date(0)).weekday() + 1) % 7) + 1)
 }
 
 fn weekday(a: &Args<'_>) -> Result<Datum> {
-    int(arg!(real_date(a, 0)).weekday().into())
+    int(arg!(a.calendar_date(0)).weekday().into())
 }
 
 fn day_of_year(a: &Args<'_>) -> Result<Datum> {
-    int(arg!(real_date(a, 0)).day_of_year().into())
+    int(arg!(a.calendar_date(0)).day_of_year().into())
 }
 
 fn week_mode(a: &Args<'_>) -> Result<Option<u8>> {
@@ -136,17 +130,17 @@ fn week_mode(a: &Args<'_>) -> Result<Option<u8>> {
 }
 
 fn week(a: &Args<'_>) -> Result<Datum> {
-    let t = arg!(real_date(a, 0));
+    let t = arg!(a.calendar_date(0));
     let mode = arg!(week_mode(a));
     int(t.week(mode, false).1.into())
 }
 
 fn week_of_year(a: &Args<'_>) -> Result<Datum> {
-    int(arg!(real_date(a, 0)).week(3, false).1.into())
+    int(arg!(a.calendar_date(0)).week(3, false).1.into())
 }
 
 fn year_week(a: &Args<'_>) -> Result<Datum> {
-    let t = arg!(real_date(a, 0));
+    let t = arg!(a.calendar_date(0));
     let mode = if a.len() < 2 { 0 } else { arg!(week_mode(a)) };
     let (year, week) = t.week(mode, true);
     int(i64::from(year) * 100 + i64::from(week))
@@ -159,6 +153,7 @@ fn quarter(a: &Args<'_>) -> Result<Datum> {
 fn last_day(a: &Args<'_>) -> Result<Datum> {
     let t = arg!(a.time(0));
     if t.month() == 0 {
+        a.ctx.lossy(Error::incorrect_time("datetime", t))?;
         return Ok(Datum::Null);
     }
     let last = days_in_month(t.year(), t.month());
@@ -171,7 +166,7 @@ fn last_day(a: &Args<'_>) -> Result<Datum> {
 }
 
 fn day_name(a: &Args<'_>) -> Result<Datum> {
-    let weekday = arg!(real_date(a, 0)).weekday();
+    let weekday = arg!(a.calendar_date(0)).weekday();
     text(time_format::WEEKDAYS[usize::from(weekday % 7)])
 }
 
@@ -238,7 +233,7 @@ fn str_to_date(a: &Args<'_>) -> Result<Datum> {
 
 fn datediff(a: &Args<'_>) -> Result<Datum> {
     // Evaluate both arguments before returning NULL, so that each invalid date raises a warning.
-    let (x, y) = (real_date(a, 0), real_date(a, 1));
+    let (x, y) = (a.calendar_date(0), a.calendar_date(1));
     let (x, y) = (arg!(x), arg!(y));
     int(x.day_number() - y.day_number())
 }
@@ -265,11 +260,11 @@ fn makedate(a: &Args<'_>) -> Result<Datum> {
 }
 
 fn to_days(a: &Args<'_>) -> Result<Datum> {
-    int(arg!(real_date(a, 0)).day_number())
+    int(arg!(a.calendar_date(0)).day_number())
 }
 
 fn to_seconds(a: &Args<'_>) -> Result<Datum> {
-    let t = arg!(real_date(a, 0));
+    let t = arg!(a.calendar_date(0));
     int(t.day_number() * 86_400 + t.time_of_day().micros() / 1_000_000)
 }
 
@@ -278,7 +273,7 @@ fn from_days(a: &Args<'_>) -> Result<Datum> {
     // give the zero date.
     let number = arg!(a.int(0));
     if (3_652_425..3_652_500).contains(&number) {
-        a.ctx.warn(Error::datetime_field_overflow("from_days"));
+        a.ctx.lossy(Error::datetime_field_overflow("from_days"))?;
         return Ok(Datum::Null);
     }
     Ok(match date_of_day_number(number) {

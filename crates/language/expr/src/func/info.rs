@@ -128,7 +128,7 @@ fn benchmark(a: &Args<'_>) -> Result<Datum> {
     let count = arg!(a.int(0));
     if count < 0 {
         a.ctx
-            .warn(Error::wrong_value_for_function("count", count, "benchmark"));
+            .lossy(Error::wrong_value_for_function("count", count, "benchmark"))?;
         return Ok(Datum::Null);
     }
     a.ctx

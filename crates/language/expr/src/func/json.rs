@@ -131,7 +131,7 @@ fn extract(a: &Args<'_>) -> Result<Datum> {
             .map(|one| one.size_bytes() as u64 + 1)
             .sum::<u64>();
         if many && bytes > a.ctx.max_allowed_packet {
-            return Ok(a.too_long());
+            return a.too_long();
         }
         if many {
             check_quota(bytes, a.ctx)?;
@@ -197,7 +197,7 @@ fn object(a: &Args<'_>) -> Result<Datum> {
         values.push(element(a, at + 1)?);
     }
     if !fits(a, &values) {
-        return Ok(a.too_long());
+        return a.too_long();
     }
     let members: Vec<(&str, JsonRef<'_>)> = keys
         .iter()
@@ -212,7 +212,7 @@ fn array(a: &Args<'_>) -> Result<Datum> {
         .map(|at| element(a, at))
         .collect::<Result<Vec<_>>>()?;
     if !fits(a, &values) {
-        return Ok(a.too_long());
+        return a.too_long();
     }
     let refs: Vec<JsonRef<'_>> = values.iter().map(Json::root).collect();
     Ok(Datum::Json(Json::array(&refs)?))

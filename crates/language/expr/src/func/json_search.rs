@@ -143,7 +143,7 @@ fn search(a: &Args<'_>) -> Result<Datum> {
     };
     search.visit(document.root(), &mut String::from("$"), false)?;
     Ok(match search.found.len() {
-        _ if search.is_too_long() => a.too_long(),
+        _ if search.is_too_long() => a.too_long()?,
         0 => Datum::Null,
         1 => Datum::Json(search.found.swap_remove(0)),
         _ => {

@@ -190,7 +190,7 @@ fn regexp_replace(a: &Args<'_>) -> Result<Datum> {
             // Check `max_allowed_packet` after each piece of the replacement is appended, because building
             // the complete output could exhaust memory.
             if out.len() as u64 > a.ctx.max_allowed_packet {
-                return Ok(a.too_long());
+                return a.too_long();
             }
             check_quota(out.len() as u64, a.ctx)?;
         }

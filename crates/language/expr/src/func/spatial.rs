@@ -223,7 +223,7 @@ fn construct(a: &Args<'_>, kind: GeometryType) -> Result<Datum> {
         bytes += stored.len() as u64;
         // A point takes 25 bytes as an argument, and only 16 in a line string.
         if bytes / 2 > a.ctx.max_allowed_packet {
-            return Ok(a.too_long());
+            return a.too_long();
         }
         members.push(Geometry::decode(&stored, &Name(a))?);
     }

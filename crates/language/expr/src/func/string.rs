@@ -291,7 +291,7 @@ fn pad(a: &Args<'_>, on_the_left: bool) -> Result<Datum> {
     // character, so that an oversized result is never allocated.
     let per_char = if binary { 1 } else { 4 };
     if missing.saturating_mul(per_char).saturating_add(s.len() as u64) > a.ctx.max_allowed_packet {
-        return Ok(a.too_long());
+        return a.too_long();
     }
     check_quota(missing, a.ctx)?;
     let chars_of_fill = CharView::of(&fill, binary);

@@ -4,21 +4,22 @@ use ilmenite_error::{Error, Result};
 use ilmenite_kernel::time_format;
 use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_kernel::value;
-use ilmenite_types::{Datum, Decimal, Duration, TimeKind};
+use ilmenite_types::{Datum, Duration, TimeKind};
 
 use super::args::{arg, int, text};
 use super::define::{ResultType, of_connection, pure, t_formatted, t_short_int};
 use super::fsp::{fsp_of, fsp_of_arg};
 use crate::node::{Args, Coercibility, Expr, FuncDef};
 use crate::options::BuildOptions;
+use crate::typing::cast::read_date_parameter;
 use crate::typing::time::addend;
 
 pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("TIME", 1, 1, t_time_of, time),
-    pure("HOUR", 1, 1, t_short_int, hour),
-    pure("MINUTE", 1, 1, t_short_int, minute),
-    pure("SECOND", 1, 1, t_short_int, second),
-    pure("MICROSECOND", 1, 1, t_short_int, microsecond),
+    pure("HOUR", 1, 1, t_time_field, hour),
+    pure("MINUTE", 1, 1, t_time_field, minute),
+    pure("SECOND", 1, 1, t_time_field, second),
+    pure("MICROSECOND", 1, 1, t_time_field, microsecond),
     pure("TIME_FORMAT", 2, 2, t_time_format, time_format_fn),
     pure("TIMEDIFF", 2, 2, t_timediff, timediff),
     pure("ADDTIME", 2, 2, t_addtime, addtime),
@@ -28,12 +29,19 @@ pub(super) static FUNCTIONS: &[FuncDef] = &[
     pure("TIME_TO_SEC", 1, 1, t_short_int, time_to_sec),
 ];
 
+fn t_time_field(args: &mut [Expr], options: &BuildOptions) -> ResultType {
+    read_date_parameter(&mut args[0]);
+    t_short_int(args, options)
+}
+
 fn t_time_format(args: &mut [Expr], options: &BuildOptions) -> ResultType {
+    read_date_parameter(&mut args[0]);
     // Add one character for the sign of a negative TIME.
     of_connection(t_formatted(args, options)?.0.flen.saturating_add(1), options)
 }
 
 fn t_time_of(args: &mut [Expr], _: &BuildOptions) -> ResultType {
+    read_date_parameter(&mut args[0]);
     Ok((types::time(fsp_of_arg(&args[0])), Coercibility::Numeric))
 }
 
@@ -64,7 +72,12 @@ fn t_sec_to_time(args: &mut [Expr], _: &BuildOptions) -> ResultType {
 }
 
 fn time(a: &Args<'_>) -> Result<Datum> {
-    Ok(Datum::Duration(arg!(a.duration(0)).round_to_fsp(a.own_fsp())))
+    let time = arg!(a.duration(0));
+    Ok(Datum::Duration(value::duration_with_fsp(
+        time,
+        a.own_fsp(),
+        a.ctx,
+    )))
 }
 
 fn hour(a: &Args<'_>) -> Result<Datum> {
@@ -113,6 +126,13 @@ fn timediff(a: &Args<'_>) -> Result<Datum> {
     let has_moment = (0..2).any(|at| a.ty(at).is_time());
     let kind = moment_kind(&x, has_moment);
     if kind != moment_kind(&y, has_moment) {
+        for operand in [&x, &y]
+            .into_iter()
+            .filter(|operand| moment_kind(operand, has_moment).is_none())
+        {
+            // An operand that is no time either is reported.
+            value::to_duration(operand, a.ctx)?;
+        }
         return Ok(Datum::Null);
     }
     let micros = if kind.is_some() {
@@ -126,15 +146,15 @@ fn timediff(a: &Args<'_>) -> Result<Datum> {
     } else {
         arg!(value::to_duration(&x, a.ctx)).micros() - arg!(value::to_duration(&y, a.ctx)).micros()
     };
-    clamped(a, micros)
+    clamped(a, micros, a.own_fsp()).map(Datum::Duration)
 }
 
-fn clamped(a: &Args<'_>, micros: i64) -> Result<Datum> {
-    let (duration, cut) = Duration::from_micros_saturating(micros, a.own_fsp());
+fn clamped(a: &Args<'_>, micros: i64, fsp: u8) -> Result<Duration> {
+    let (duration, cut) = Duration::from_micros_saturating(micros, fsp);
     if cut {
         a.ctx.lossy(Error::truncated_wrong_value("time", duration))?;
     }
-    Ok(Datum::Duration(duration))
+    Ok(duration)
 }
 
 /// Evaluates the second argument as a duration. Returns `None` if the argument is a date or datetime.
@@ -161,7 +181,7 @@ fn add_duration(a: &Args<'_>, sign: i64) -> Result<Datum> {
         return Ok(Datum::Time(sum.with_fsp(a.own_fsp())));
     }
     let own = arg!(value::to_duration(&x, a.ctx));
-    let (sum, _) = Duration::from_micros_saturating(own.micros() + micros, 6);
+    let sum = clamped(a, own.micros() + micros, 6)?;
     if types::eval_type(&a.expr.ty) == EvalType::String {
         let fsp = if sum.microsecond() == 0 { 0 } else { 6 };
         return text(sum.with_fsp(fsp).to_string());
@@ -180,30 +200,24 @@ fn subtime(a: &Args<'_>) -> Result<Datum> {
 fn maketime(a: &Args<'_>) -> Result<Datum> {
     let (hour, minute) = (arg!(a.int(0)), arg!(a.int(1)));
     let seconds = arg!(a.decimal(2));
-    let second_micros = seconds
-        .checked_mul(&Decimal::from(1_000_000i64))?
-        .to_i64()
-        .unwrap_or(-1);
+    let second_micros = value::micros_of_seconds(&seconds, a.ctx)?;
     if !(0..60).contains(&minute) || !(0..60_000_000).contains(&second_micros) {
         return Ok(Datum::Null);
     }
     let magnitude =
         hour.unsigned_abs().min(1000) as i64 * 3_600_000_000 + minute * 60_000_000 + second_micros;
-    clamped(a, if hour < 0 { -magnitude } else { magnitude })
+    clamped(a, if hour < 0 { -magnitude } else { magnitude }, a.own_fsp()).map(Datum::Duration)
 }
 
 fn sec_to_time(a: &Args<'_>) -> Result<Datum> {
     let seconds = arg!(a.decimal(0));
-    let micros = seconds
-        .checked_mul(&Decimal::from(1_000_000i64))?
-        .to_i64_saturating()
-        .0;
+    let micros = value::micros_of_seconds(&seconds, a.ctx)?;
     let fsp = a.own_fsp();
     let (d, cut) = Duration::from_micros_saturating(micros, 6);
     if cut {
         a.ctx.lossy(Error::truncated_wrong_value("time", seconds))?;
     }
-    Ok(Datum::Duration(d.round_to_fsp(fsp)))
+    Ok(Datum::Duration(value::duration_with_fsp(d, fsp, a.ctx)))
 }
 
 fn time_to_sec(a: &Args<'_>) -> Result<Datum> {

@@ -223,6 +223,8 @@ impl Scope for WithSubquery {
 
     fn subquery(&mut self, _: &ilmenite_parser::sql::Query, _: crate::SubqueryUse) -> Result<BoundSubquery> {
         Ok(BoundSubquery {
+            constants: Vec::new(),
+            has_tables: true,
             id: SubqueryId(0),
             fixed: false,
             has_effect: false,

@@ -4,7 +4,7 @@ use ilmenite_kernel::cast::CastTarget;
 use ilmenite_kernel::types;
 use ilmenite_types::{FieldType, TypeCode};
 
-use super::cast::{node, to_text};
+use super::cast::{implicit, node, to_text};
 use super::parameter;
 use crate::node::{Expr, Op};
 use crate::text_form::TextForm;
@@ -21,17 +21,11 @@ pub fn assigned(x: Expr, ty: &FieldType, name: &str) -> Expr {
     node(x.into_assignment(ty), target, ty.clone(), true)
 }
 
-/// Returns `x`, with a warning for each value that the column `name` of type `ty` could not store in strict mode.
-pub fn checked(x: Expr, ty: &FieldType, name: &str) -> Expr {
-    let (own, ty) = (x.ty.clone(), Box::new(ty.clone()));
-    let name = name.to_owned();
-    node(x, CastTarget::Checked { name, ty }, own, true)
-}
-
 impl Expr {
     /// Prepares the expression for assignment to a column of type `target`:
     /// - A hexadecimal literal becomes a number for a numeric column.
     /// - A temporal value becomes a string for a BIT column, unless it is copied from another column.
+    /// - A BIT value that IF, CASE or NULLIF returns becomes a number for a string column.
     /// - A literal with more digits than a DECIMAL holds keeps all of them for a string or DOUBLE column.
     /// - Arithmetic on string parameters is exact for a BIGINT or DECIMAL column, whose values can have more
     ///   digits than a DOUBLE.
@@ -54,6 +48,12 @@ impl Expr {
         match target.tp {
             TypeCode::Bit if is_time && !is_copied => to_text(self),
             TypeCode::Bit => self,
+            _ if target.is_string()
+                && self.ty.tp == TypeCode::Bit
+                && matches!(self.op, Op::Case | Op::NullIf(_)) =>
+            {
+                implicit(self, types::uint(20))
+            }
             _ if types::eval_type(target).is_number() => self.hex_as_number(),
             _ => self,
         }

@@ -332,7 +332,8 @@ impl Expr {
 
     /// Prepares the expression for TIME context. A string result of date arithmetic is cast to DATETIME, so
     /// that a date-only string is not misread as a time of day.
-    pub(crate) fn into_moment(self) -> Expr {
+    pub(crate) fn into_moment(mut self) -> Expr {
+        read_date_parameter(&mut self);
         let is_date = match &self.op {
             Op::Const { value, .. } => !ilmenite_kernel::value::to_text(value).contains(&b':'),
             op => matches!(op, Op::DateArith { .. }) || self.is_extreme_of_dates(),
@@ -378,6 +379,14 @@ pub(super) fn parameter_to_time(parameter: Expr, kind: TimeKind, any_day: bool) 
         _ => types::datetime(6),
     };
     node(parameter, CastTarget::ParameterTime { kind, any_day }, ty, true)
+}
+
+/// Prepares an argument that is read as a TIME. A parameter that holds only a date stands for midnight, and
+/// its year must not be read as minutes and seconds.
+pub(crate) fn read_date_parameter(x: &mut Expr) {
+    if x.text_form == TextForm::Date && is_text_parameter(x) {
+        *x = parameter_to_time(x.clone(), TimeKind::DateTime, false);
+    }
 }
 
 pub(crate) fn to_fixed_binary(x: Expr, kind: ilmenite_types::FixedBinaryType) -> Expr {

@@ -7,7 +7,7 @@ use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_kernel::value::{self, TimeConstant};
 use ilmenite_types::{Collation, Datum, TimeKind, TypeCode};
 
-use super::temporal_operands::{allow_any_day, check_times, flag_invalid_time, to_duration, to_moment};
+use super::temporal_operands::{allow_any_day, flag_invalid_time, to_duration, to_moment};
 use super::{cast, collation, fixed_scale, parameter};
 use crate::node::{Expr, Op};
 
@@ -399,11 +399,7 @@ fn as_column(column: &Expr, constant: &mut Expr) -> Option<Comparer> {
 
 /// Builds the node for `l op r`. The operands may be rows.
 pub fn comparison(op: CmpOp, l: Expr, r: Expr) -> Result<Expr> {
-    let compared = compared(op, l, r)?;
-    if let Op::Compare(_, Comparer::Time) = &compared.op {
-        check_times(&compared.args)?;
-    }
-    Ok(compared)
+    compared_among(op, l, r, None, ColumnCoercionSide::Either)
 }
 
 /// Converts a JSON operand for CASE, BETWEEN, GREATEST and LEAST, which do not use JSON comparison. The
@@ -435,16 +431,6 @@ pub(crate) fn case_equality(x: Expr, y: Expr, of_all: Option<Collation>) -> Resu
     compared_among(CmpOp::Eq, x, y, of_all, ColumnCoercionSide::Neither)
 }
 
-/// Builds `l = r` for NULLIF and for IN lists of rows. Unlike `comparison`, it does not reject invalid date
-/// strings.
-pub(crate) fn equality(l: Expr, r: Expr) -> Result<Expr> {
-    compared(CmpOp::Eq, l, r)
-}
-
-fn compared(op: CmpOp, l: Expr, r: Expr) -> Result<Expr> {
-    compared_among(op, l, r, None, ColumnCoercionSide::Either)
-}
-
 fn compared_among(
     op: CmpOp,
     mut l: Expr,
@@ -454,6 +440,21 @@ fn compared_among(
 ) -> Result<Expr> {
     if let (Op::Row, Op::Row) = (&l.op, &r.op) {
         return build_rows(op, l, r);
+    }
+    let converts =
+        |text: &Expr, time: &Expr| cast::is_text_parameter(text) && parameter::is_temporal(&time.ty);
+    if op == CmpOp::NullSafeEq && (converts(&l, &r) || converts(&r, &l)) {
+        // An invalid parameter is converted to NULL, but must not match NULL. The plain equality can use an
+        // index.
+        let has_column = is_column(&l) || is_column(&r);
+        let equal = compared_among(CmpOp::Eq, l, r, of_all, holder)?;
+        let mut parts = Vec::from_iter(has_column.then(|| equal.clone()));
+        let is_true = Op::IsTruth {
+            truth: true,
+            negated: false,
+        };
+        parts.push(Expr::new(is_true, vec![equal], types::boolean()));
+        return Ok(and(parts));
     }
     let comparer = settle_among(&mut l, &mut r, of_all, holder, op.symbol())?;
     let signed = |e: &Expr| e.ty.is_integer() && !e.ty.is_unsigned();
@@ -477,14 +478,14 @@ fn build_rows(op: CmpOp, l: Expr, r: Expr) -> Result<Expr> {
         CmpOp::Eq | CmpOp::NullSafeEq => {
             let equal = pairs
                 .into_iter()
-                .map(|(l, r)| compared(op, l, r))
+                .map(|(l, r)| comparison(op, l, r))
                 .collect::<Result<Vec<_>>>()?;
             Ok(and(equal))
         }
         CmpOp::Ne => {
             let differ = pairs
                 .into_iter()
-                .map(|(l, r)| compared(op, l, r))
+                .map(|(l, r)| comparison(op, l, r))
                 .collect::<Result<Vec<_>>>()?;
             Ok(or(differ))
         }
@@ -497,10 +498,10 @@ fn build_rows(op: CmpOp, l: Expr, r: Expr) -> Result<Expr> {
             let Some((l, r)) = pairs.pop() else {
                 return Err(Error::operand_columns(1));
             };
-            let mut result = compared(op, l, r)?;
+            let mut result = comparison(op, l, r)?;
             while let Some((l, r)) = pairs.pop() {
-                let less = compared(strict, l.clone(), r.clone())?;
-                let equal = compared(CmpOp::Eq, l, r)?;
+                let less = comparison(strict, l.clone(), r.clone())?;
+                let equal = comparison(CmpOp::Eq, l, r)?;
                 result = or(vec![less, and(vec![equal, result])]);
             }
             Ok(result)

@@ -1,12 +1,14 @@
 //! Type inference for CASE, IF, COALESCE and NULLIF, which convert their possible results to a common type.
 
 use ilmenite_error::Result;
+use ilmenite_kernel::compare::CmpOp;
 use ilmenite_kernel::types;
 use ilmenite_types::TypeCode;
 
-use super::compare::{self, equality};
-use super::{cast, collation, parameter};
+use super::temporal_operands::check_times;
+use super::{cast, collation, compare, parameter};
 use crate::node::{Expr, Op};
+use crate::options::ExprUse;
 
 /// Builds the node for IF or CASE, and casts the results to their common type. `args` has the operand layout
 /// of `Op::Case`.
@@ -51,13 +53,17 @@ pub(crate) fn coalesce(mut args: Vec<Expr>, name: &str) -> Result<Expr> {
 }
 
 /// Builds the node for `NULLIF(a, b)`.
-pub(crate) fn null_if(mut a: Expr, mut b: Expr) -> Result<Expr> {
+pub(crate) fn null_if(mut a: Expr, mut b: Expr, usage: ExprUse) -> Result<Expr> {
+    let is_definition = usage == ExprUse::Definition;
+    if !is_definition {
+        check_times(&a, &b, usage)?;
+    }
     parameter::derive_results(vec![&mut a, &mut b]);
     let coercibility = a.coercibility;
     let kept = match a.ty.tp {
-        // NULLIF returns YEAR and BIT values as integers, and ENUM and SET values as strings.
+        // NULLIF returns YEAR values as integers, and ENUM and SET values as strings.
         TypeCode::Year => cast::implicit(a.clone(), types::uint(4)),
-        TypeCode::Bit => cast::implicit(a.clone(), types::uint(a.ty.flen)),
+        TypeCode::Bit if is_definition => cast::implicit(a.clone(), types::uint(a.ty.flen)),
         _ => cast::members_to_text(a.clone()),
     };
     let ty = types::without_key_flags(&kept.ty);
@@ -70,7 +76,7 @@ pub(crate) fn null_if(mut a: Expr, mut b: Expr) -> Result<Expr> {
     } else {
         // Build `CASE WHEN a = b THEN NULL ELSE a END`, which returns the unconverted value even if the comparison
         // has changed the type of `a`.
-        let equal = equality(a, b)?;
+        let equal = compare::comparison(CmpOp::Eq, a, b)?;
         Expr::new(Op::Case, vec![equal, Expr::null(), kept], ty)
     };
     Ok(node.with_coercibility(coercibility))

@@ -83,7 +83,7 @@ pub(super) fn derive_temporal<'e>(results: impl IntoIterator<Item = &'e mut Expr
     derive_among_if(results, is_temporal);
 }
 
-fn is_temporal(ty: &FieldType) -> bool {
+pub(crate) fn is_temporal(ty: &FieldType) -> bool {
     ty.is_time() || ty.tp == TypeCode::Duration
 }
 
@@ -91,7 +91,9 @@ fn is_temporal(ty: &FieldType) -> bool {
 pub(super) fn to_temporal(x: Expr, context: &FieldType) -> Expr {
     match context.tp {
         TypeCode::Duration => cast::implicit(x, types::time(6)),
-        TypeCode::Date if x.text_form == TextForm::Plain => cast::parameter_to_time(x, TimeKind::Date, false),
+        TypeCode::Date if matches!(x.text_form, TextForm::Plain | TextForm::Date) => {
+            cast::parameter_to_time(x, TimeKind::Date, false)
+        }
         _ => cast::parameter_to_time(x, TimeKind::DateTime, false),
     }
 }
@@ -195,12 +197,12 @@ fn retyped(mut x: Expr, context: &FieldType) -> Option<Expr> {
     if is_text_parameter(&x) {
         let ty = match (number_kind(context), x.text_form) {
             (NumberKind::Real, _) | (_, TextForm::Double | TextForm::Invalid) => types::double(),
-            (NumberKind::Int, TextForm::Plain | TextForm::DateTime | TextForm::Unsigned)
+            (NumberKind::Int, TextForm::Plain | TextForm::Date | TextForm::DateTime | TextForm::Unsigned)
                 if is_unsigned(context) =>
             {
                 types::uint(20)
             }
-            (NumberKind::Int, TextForm::Plain | TextForm::DateTime) => types::int(20),
+            (NumberKind::Int, TextForm::Plain | TextForm::Date | TextForm::DateTime) => types::int(20),
             _ => return Some(to_wide_decimal(x)),
         };
         return Some(cast::implicit(x, ty));

@@ -3,6 +3,7 @@
 use ilmenite_error::{Error, Result};
 use ilmenite_kernel::cast::CastTarget;
 use ilmenite_kernel::compare::is_number;
+use ilmenite_kernel::mode::SqlMode;
 use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_kernel::value::{self, TimeConstant};
 use ilmenite_types::{Datum, TimeKind, TypeCode};
@@ -10,6 +11,7 @@ use ilmenite_types::{Datum, TimeKind, TypeCode};
 use super::cast;
 use super::compare::{convert, is_column};
 use crate::node::{Expr, Op};
+use crate::options::ExprUse;
 
 /// Prepares one operand of a datetime comparison. A TIME is combined with the current date, and a constant
 /// string is parsed at compile time.
@@ -21,9 +23,6 @@ pub(super) fn to_moment(side: Expr) -> Expr {
         }
         (EvalType::String, Op::Const { value, .. }) => match value::time_of_constant(value) {
             TimeConstant::Time(time) => Expr::constant(Datum::Time(time), types::datetime(6)),
-            TimeConstant::Truncated(time) => {
-                cast::node(side, CastTarget::TruncatedTime(time), types::datetime(6), true)
-            }
             TimeConstant::AtRunTime | TimeConstant::Invalid => side,
         },
         _ if cast::is_text_parameter(&side) => cast::parameter_to_time(side, TimeKind::DateTime, false),
@@ -40,12 +39,21 @@ pub(super) fn to_duration(side: Expr) -> Expr {
     }
 }
 
-/// Fails with error 1525 if a date is compared with a constant string that is not a valid date. IN, BETWEEN
-/// and CASE only warn in that case.
-pub(super) fn check_times(sides: &[Expr]) -> Result<()> {
-    let [l, r] = sides else { return Ok(()) };
+/// Fails if a date is compared with a constant string that is not a valid date. IN lists, BETWEEN and CASE
+/// only warn in that case.
+pub(crate) fn check_times(l: &Expr, r: &Expr, usage: ExprUse) -> Result<()> {
+    if let (Op::Row, Op::Row) = (&l.op, &r.op) {
+        let mut pairs = l
+            .args
+            .iter()
+            .zip(&r.args)
+            .filter(|_| usage != ExprUse::Definition);
+        return pairs.try_for_each(|(l, r)| check_times(l, r, usage));
+    }
     for (time, text) in [(l, r), (r, l)] {
         if let Some(value @ Datum::Bytes(bytes)) = text.const_value()
+            && types::eval_type(&time.ty) == EvalType::Time
+            && text.ty.fixed_binary().is_none()
             && matches!(value::time_of_constant(value), TimeConstant::Invalid)
         {
             let kind = match time.ty.tp {
@@ -53,7 +61,11 @@ pub(super) fn check_times(sides: &[Expr]) -> Result<()> {
                 TypeCode::Timestamp => "TIMESTAMP",
                 _ => "DATETIME",
             };
-            return Err(Error::wrong_value(kind, String::from_utf8_lossy(bytes)));
+            let text = String::from_utf8_lossy(bytes);
+            return Err(match usage {
+                ExprUse::StrictWrite => Error::incorrect_time(kind.to_lowercase(), text),
+                ExprUse::Query | ExprUse::Definition => Error::wrong_value(kind, text),
+            });
         }
     }
     Ok(())
@@ -69,30 +81,44 @@ pub(super) fn allow_any_day(column: &Expr, other: &mut Expr) {
     }
 }
 
-/// Returns whether `column` is a temporal column and `constant` is a literal that it could not store, other than a
-/// date string, which `check_times` rejects. The literal then raises a warning when it is compared, so that a strict
-/// write does not select rows by it.
-pub(super) fn flag_invalid_time(column: &Expr, constant: &mut Expr) -> bool {
+/// Makes a literal that the temporal `column` could not store raise a warning when it is compared, so that a
+/// strict write does not select rows by it. `check_times` rejects such a string for a date. Returns whether
+/// the literal cannot be converted to the column's type at all.
+pub(crate) fn flag_invalid_time(column: &Expr, constant: &mut Expr) -> bool {
     let (Op::Column { name, .. } | Op::Outer { name, .. }) = &column.op else {
         return false;
     };
-    let known = match &constant.op {
-        Op::Cast { target, .. } => return matches!(**target, CastTarget::InvalidTime { .. }),
-        Op::Const { value, .. } if *value != Datum::Null => value,
-        _ => return false,
+    let is_flagged =
+        matches!(&constant.op, Op::Cast { target, .. } if matches!(**target, CastTarget::InvalidTime { .. }));
+    let literal = if is_flagged { &constant.args[0] } else { &*constant };
+    let Some(known) = literal.const_value().filter(|known| **known != Datum::Null) else {
+        return false;
     };
-    let is_no_date = || is_number(known) && matches!(value::time_of_constant(known), TimeConstant::Invalid);
-    let (kind, is_reported) = match (column.ty.tp, known) {
+    let date_kind = match column.ty.tp {
+        TypeCode::Date => "date",
+        _ => "datetime",
+    };
+    let is_doubtful = || !value::is_date_number(known, value::date_flags(SqlMode::default()));
+    let is_no_date = || matches!(value::time_of_constant(known), TimeConstant::Invalid);
+    let (kind, is_reported, is_invalid) = match (column.ty.tp, known) {
         (TypeCode::Duration, _) if value::duration_of_constant(known).is_some() => return false,
         (TypeCode::Duration, Datum::Bytes(text)) => {
-            ("time", !text.is_empty() && constant.hex_number().is_none())
+            ("time", !text.is_empty() && literal.hex_number().is_none(), true)
         }
-        (TypeCode::Duration, _) => ("time", matches!(known, Datum::Int(_) | Datum::UInt(_))),
-        (TypeCode::Date, _) if is_no_date() => ("date", true),
-        (TypeCode::DateTime | TypeCode::Timestamp, _) if is_no_date() => ("datetime", true),
+        (TypeCode::Duration, _) => (
+            "time",
+            is_number(known) && !value::is_duration_number(known),
+            true,
+        ),
+        _ if !column.ty.is_time() => return false,
+        _ if is_number(known) => (date_kind, is_doubtful(), is_no_date()),
+        // Many drivers send a number as a string.
+        (_, Datum::Bytes(text)) if text.iter().all(u8::is_ascii_digit) => {
+            (date_kind, is_doubtful() && !is_no_date(), false)
+        }
         _ => return false,
     };
-    if is_reported {
+    if is_reported && !is_flagged {
         let column = name.rsplit('.').next().unwrap_or(name).into();
         *constant = cast::node(
             constant.clone(),
@@ -101,5 +127,5 @@ pub(super) fn flag_invalid_time(column: &Expr, constant: &mut Expr) -> bool {
             true,
         );
     }
-    true
+    is_invalid
 }

@@ -3,6 +3,7 @@
 use ilmenite_error::{Error, Result};
 use ilmenite_types::{Datum, Decimal, Json, format_double};
 
+use super::fraction::{duration_with_fsp, time_with_fsp};
 use super::json;
 use super::text::shown;
 use crate::context::EvalContext;
@@ -160,11 +161,11 @@ pub fn to_i128(value: &Datum, ctx: &EvalContext) -> Result<i128> {
         Datum::Double(d) => (round_f64(*d) as i128).clamp(-LIMIT, LIMIT),
         Datum::Decimal(d) => decimal_to_i128(d),
         Datum::Bytes(b) => text_to_i128(b, ctx)?,
-        Datum::Time(t) => match t.round_to_fsp(0) {
+        Datum::Time(t) => match time_with_fsp(*t, 0, ctx) {
             Ok(t) => i128::from(t.to_number()),
             Err(_) => i128::from(t.to_number()),
         },
-        Datum::Duration(d) => i128::from(d.round_to_fsp(0).to_number()),
+        Datum::Duration(d) => i128::from(duration_with_fsp(*d, 0, ctx).to_number()),
         Datum::Json(j) => to_i128(&number_in(j, ctx)?, ctx)?,
     })
 }

@@ -4,6 +4,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_types::{DateFlags, Datum, Decimal, Duration, Time, TimeKind};
 use jiff::tz::{Offset, TimeZone};
 
+use super::fraction::{for_parsing, parsed_fsp, time_with_fsp};
 use super::json;
 use super::number::{to_decimal, to_f64, to_i64};
 use super::text::{shown, to_text};
@@ -32,9 +33,8 @@ pub fn reading_flags(mode: SqlMode) -> DateFlags {
 pub enum TimeConstant {
     Time(Time),
     Invalid,
-    /// A datetime that is followed by other text, such as the name of a time zone.
-    Truncated(Time),
-    /// The constant has a UTC offset, so its value depends on the session time zone.
+    /// The constant has a UTC offset, so its value depends on the session time zone, or trailing text, which
+    /// raises a warning.
     AtRunTime,
 }
 
@@ -42,8 +42,9 @@ pub fn time_of_constant(value: &Datum) -> TimeConstant {
     let flags = DateFlags::ZEROS;
     let parsed = match value {
         Datum::Bytes(b) => match Time::parse(b, TimeKind::DateTime, 6, flags) {
-            Ok(parsed) if parsed.offset_seconds.is_some() => return TimeConstant::AtRunTime,
-            Ok(parsed) if parsed.truncated => return TimeConstant::Truncated(parsed.time),
+            Ok(parsed) if parsed.offset_seconds.is_some() || parsed.truncated => {
+                return TimeConstant::AtRunTime;
+            }
             Ok(parsed) => Ok(parsed.time),
             Err(e) => Err(e),
         },
@@ -76,6 +77,12 @@ pub fn duration_of_constant(value: &Datum) -> Option<Duration> {
         Datum::Time(t) => Some(t.time_of_day()),
         _ => None,
     }
+}
+
+/// Returns whether a number, which may have a fraction, is in the range and the format of a TIME.
+pub fn is_duration_number(number: &Datum) -> bool {
+    let whole = whole_part(number).and_then(|whole| Duration::from_number(whole, 0).ok());
+    whole.is_some_and(|parsed| !parsed.overflow)
 }
 
 /// Returns the statement's current date in the session time zone.
@@ -114,6 +121,7 @@ pub fn to_time_of(
     ctx: &EvalContext,
 ) -> Result<Option<Time>> {
     let incorrect = |text: &[u8]| Error::incorrect_time(kind.as_str(), shown(text));
+    let (value, digits) = (&*for_parsing(value, ctx), parsed_fsp(fsp, ctx));
     let parsed = match value {
         Datum::Null => return Ok(None),
         Datum::Time(t) => {
@@ -121,7 +129,7 @@ pub fn to_time_of(
             let rounded = if kind == TimeKind::Date {
                 Ok(t)
             } else {
-                t.round_to_fsp(fsp)
+                time_with_fsp(t, fsp, ctx)
             };
             rounded.and_then(|t| t.check(flags).map(|()| t))
         }
@@ -133,7 +141,7 @@ pub fn to_time_of(
                     if kind == TimeKind::Date {
                         Ok(t)
                     } else {
-                        t.round_to_fsp(fsp)
+                        time_with_fsp(t, fsp, ctx)
                     }
                 })
                 .map(|t| t.with_kind(kind))
@@ -143,7 +151,7 @@ pub fn to_time_of(
             match Time::parse(
                 b,
                 TimeKind::DateTime,
-                if kind == TimeKind::Date { 6 } else { fsp },
+                if kind == TimeKind::Date { 6 } else { digits },
                 flags,
             ) {
                 Ok(parsed) => {
@@ -158,8 +166,10 @@ pub fn to_time_of(
         }
         Datum::Int(n) => Time::from_number(*n, kind, fsp, flags),
         Datum::UInt(n) => Time::from_number(i64::try_from(*n).unwrap_or(i64::MAX), kind, fsp, flags),
-        Datum::Decimal(d) => Time::from_decimal(d, kind, fsp, flags),
-        Datum::Float(_) | Datum::Double(_) => Time::from_decimal(&to_decimal(value, ctx)?, kind, fsp, flags),
+        Datum::Decimal(d) => Time::from_decimal(d, kind, digits, flags),
+        Datum::Float(_) | Datum::Double(_) => {
+            Time::from_decimal(&to_decimal(value, ctx)?, kind, digits, flags)
+        }
         Datum::Json(document) => {
             return match json::as_time(document, false) {
                 Some(time) => to_time_of(&time, kind, fsp, flags, ctx),
@@ -172,6 +182,7 @@ pub fn to_time_of(
         }
     };
     match parsed {
+        Ok(time) if digits > fsp => Ok(Some(time.truncate_to_fsp(fsp))),
         Ok(time) => Ok(Some(time)),
         Err(_) => {
             ctx.lossy(incorrect(&to_text(value)))?;
@@ -183,6 +194,23 @@ pub fn to_time_of(
 /// Returns whether a number represents a date without a time of day, such as 20240131.
 pub fn is_number_of_date(number: &Datum) -> bool {
     whole_part(number).is_some_and(Time::is_number_of_date)
+}
+
+/// Returns whether all digits of a number are fields of a date that `flags` allows, or the number is 0. Many
+/// Unix timestamps and other large numbers would be dates with a zero month or day.
+pub fn is_date_number(number: &Datum, flags: DateFlags) -> bool {
+    let TimeConstant::Time(time) = time_of_constant(number) else {
+        return false;
+    };
+    let has_fraction = match number {
+        Datum::Decimal(d) => *d != d.truncate_to(0),
+        Datum::Double(d) => d.fract() != 0.0,
+        _ => false,
+    };
+    match time.is_zero() {
+        true => !has_fraction,
+        false => time.check(flags).is_ok() && !(has_fraction && is_number_of_date(number)),
+    }
 }
 
 /// Returns whether a number is long enough to be read as a datetime even in TIME context, such as 20240131120000.
@@ -212,8 +240,25 @@ pub fn to_time(value: &Datum, ctx: &EvalContext) -> Result<Option<Time>> {
     to_time_of(value, TimeKind::DateTime, 6, flags, ctx)
 }
 
+/// Converts a value to a DATETIME for a calculation that needs a day of the calendar. A zero month or day
+/// gives `None`. That is an invalid conversion unless the value already is a date, which a table may hold in
+/// any SQL mode.
+pub fn to_calendar_date(value: &Datum, ctx: &EvalContext) -> Result<Option<Time>> {
+    let time = to_time(value, ctx)?;
+    let Some(incomplete) = time.filter(Time::has_zero_in_date) else {
+        return Ok(time);
+    };
+    let error = Error::incorrect_time("datetime", incomplete);
+    match value {
+        Datum::Time(_) => ctx.warn(error),
+        _ => ctx.lossy(error)?,
+    }
+    Ok(None)
+}
+
 /// Converts a value to a TIME. Returns `None` with a warning if the value is invalid.
 pub fn to_duration(value: &Datum, ctx: &EvalContext) -> Result<Option<Duration>> {
+    let value = &*for_parsing(value, ctx);
     let parsed = match value {
         Datum::Null => return Ok(None),
         Datum::Duration(d) => return Ok(Some(*d)),

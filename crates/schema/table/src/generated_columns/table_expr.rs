@@ -110,6 +110,10 @@ pub fn newest_column<'c>(
 }
 
 impl Scope for TableColumnScope<'_> {
+    fn usage(&self) -> ilmenite_expr::ExprUse {
+        ilmenite_expr::ExprUse::Definition
+    }
+
     fn column(&mut self, name: &ColumnName<'_>) -> Result<Expr> {
         let lower = name.column.to_lowercase();
         let found =

@@ -369,11 +369,12 @@ impl Host for ProgramHost<'_> {
     }
 
     async fn test(&mut self, condition: &sql::Expr) -> Result<bool> {
-        match self.evaluate(condition, false).await?.value {
+        let strict = self.connection.ctx().program_state.has_strict_caller;
+        match self.evaluate(condition, strict).await?.value {
             Datum::Int(number) => Ok(number != 0),
             other => {
                 let ctx = self.connection.ctx_mut();
-                Ok(with_eval_context(ctx, false, |eval| value::truth(&other, eval))? == Some(true))
+                Ok(with_eval_context(ctx, strict, |eval| value::truth(&other, eval))? == Some(true))
             }
         }
     }

@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{
-    AggregateCall, BoundSubquery, ColumnName, Comparer, Expr, Op, Scope, SearchMode, SubqueryId, SubqueryUse,
-    UserVariable, WindowCall,
+    AggregateCall, BoundSubquery, ColumnName, Comparer, Expr, ExprUse, Op, Scope, SearchMode, SubqueryId,
+    SubqueryUse, UserVariable, WindowCall,
 };
 use ilmenite_parser::sql::{Expr as Ast, Over, Query, Window, walk_expressions};
 use ilmenite_plan::Privilege;
@@ -127,6 +127,13 @@ impl BlockScope<'_, '_> {
 impl Scope for BlockScope<'_, '_> {
     fn column(&mut self, name: &ColumnName<'_>) -> Result<Expr> {
         self.binder.named(self.level, name, self.alone)
+    }
+
+    fn usage(&self) -> ExprUse {
+        match self.binder.env.eval.is_strict() {
+            true => ExprUse::StrictWrite,
+            false => ExprUse::Query,
+        }
     }
 
     fn indexed_metric(&self, column: &Expr) -> Option<ilmenite_vector::Metric> {

@@ -21,6 +21,10 @@ pub(super) struct RowScope<'a> {
 }
 
 impl Scope for RowScope<'_> {
+    fn usage(&self) -> ilmenite_expr::ExprUse {
+        ilmenite_expr::ExprUse::Definition
+    }
+
     fn column(&mut self, name: &ColumnName<'_>) -> Result<Expr> {
         let column = self.table.column(name.column);
         (self.read)(

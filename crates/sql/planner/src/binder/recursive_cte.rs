@@ -11,7 +11,7 @@ use ilmenite_parser::sql::{
     walk_relations,
 };
 use ilmenite_plan::ResultColumn;
-use ilmenite_types::{FieldFlags, FieldType, TypeCode};
+use ilmenite_types::{FieldFlags, TypeCode};
 
 use super::Binder;
 use super::cte::CteDef;
@@ -87,12 +87,7 @@ impl Binder<'_> {
                 column.name.clone_from(name);
             }
         }
-        let members = loop {
-            let members = self.members(cte, (id, columns[..].into()), steps, parent)?;
-            if !self.env.options.sql_mode.is_strict() || !widen(&mut columns, &members) {
-                break members;
-            }
-        };
+        let members = self.members(cte, (id, columns[..].into()), steps, parent)?;
         let body = LogicalBody::Recursive(Box::new(RecursiveQuery {
             id,
             anchor: seeds,
@@ -132,25 +127,6 @@ impl Binder<'_> {
         self.ctes.pop();
         Ok(members)
     }
-}
-
-/// Widens the integer and decimal columns that the values of a member may outgrow, and returns whether there were
-/// any. In strict mode, MySQL fails on such a value, but released versions returned it.
-fn widen(columns: &mut [ResultColumn], members: &[LogicalQuery]) -> bool {
-    let mut changed = false;
-    for (at, ResultColumn { field_type: ty, .. }) in columns.iter_mut().enumerate() {
-        let widest = match ty.tp {
-            TypeCode::NewDecimal => (ty.tp, 65),
-            tp if tp != TypeCode::LongLong && ty.is_integer() => (TypeCode::LongLong, 20),
-            _ => continue,
-        };
-        let fits = |given: &FieldType| given.tp == TypeCode::Null || ty.holds_all_of(given);
-        if (ty.tp, ty.flen) != widest && !members.iter().all(|member| fits(&member.columns[at].field_type)) {
-            (ty.tp, ty.flen) = widest;
-            changed = true;
-        }
-    }
-    changed
 }
 
 fn parts<'q>(body: &'q QueryBody, cte: &str) -> Result<RecursiveCteParts<'q>> {

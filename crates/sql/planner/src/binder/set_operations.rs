@@ -142,15 +142,19 @@ fn common_columns(branches: &[LogicalQuery]) -> Result<Vec<ResultColumn>> {
     for at in 0..width {
         let given = branches.iter().map(|branch| branch.columns[at].value(at));
         let mut given: Vec<Expr> = given.collect();
-        if !given
-            .iter()
-            .all(|expr| is_of_bits(expr) || expr.field_type().tp == TypeCode::Null)
-        {
+        let has_bits = given.iter().any(is_of_bits);
+        // As in MySQL, a BIT value keeps its bytes in a column that becomes a BLOB.
+        let keeps_bytes = has_bits && given.iter().any(|expr| needs_blob(expr.field_type()));
+        let is_bits_or_null = |expr: &Expr| is_of_bits(expr) || expr.field_type().tp == TypeCode::Null;
+        if !keeps_bytes && !given.iter().all(is_bits_or_null) {
             let has_text = given.iter().any(|expr| expr.field_type().is_string());
             let convert = if has_text { bits_as_digits } else { bits_as_number };
             given = given.into_iter().map(convert).collect();
         }
-        let (ty, coercibility) = common_type(&given.iter().collect::<Vec<_>>(), "UNION")?;
+        let (mut ty, coercibility) = common_type(&given.iter().collect::<Vec<_>>(), "UNION")?;
+        if keeps_bytes && !ty.is_blob() {
+            ty.tp = TypeCode::Blob;
+        }
         // Conversion to the common type may turn a non-NULL value into NULL.
         let column_has_value = |part: &Expr| matches!(part.op, Op::Column { .. }).then_some(true);
         let never_null = branches.iter().zip(given).all(|(branch, expr)| {
@@ -163,6 +167,13 @@ fn common_columns(branches: &[LogicalQuery]) -> Result<Vec<ResultColumn>> {
         });
     }
     Ok(columns)
+}
+
+/// Returns whether MySQL uses a BLOB for a binary result column that holds values of type `ty`.
+fn needs_blob(ty: &FieldType) -> bool {
+    const MAX_VARBINARY_BYTES: i64 = 512;
+    let bytes = i64::from(ty.flen) * ty.charset().max_len as i64;
+    ty.is_blob() || ty.tp == TypeCode::Json || ty.is_string() && bytes > MAX_VARBINARY_BYTES
 }
 
 /// Converts a BIT value to its decimal digits as a binary string, for a result column that also has strings.

@@ -43,7 +43,17 @@ impl Binder<'_> {
         let outer = self.close_block()?.outer;
         self.leave();
         let volatile = self.volatile_calls > calls_before;
+        let items = match &query.body {
+            LogicalBody::Select(select) => &select.items[..],
+            _ => &[],
+        };
+        let constants = items
+            .iter()
+            .enumerate()
+            .filter(|(_, item)| item.const_value().is_some());
         let bound = BoundSubquery {
+            constants: constants.map(|(at, item)| (at, item.clone())).collect(),
+            has_tables: !query.block.sources.is_empty(),
             id: SubqueryId(id),
             columns: query
                 .columns

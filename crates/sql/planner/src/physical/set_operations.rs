@@ -1,9 +1,9 @@
 //! Plans UNION, EXCEPT, INTERSECT and recursive CTEs.
 
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Comparer, Expr, assigned, checked, coerced};
+use ilmenite_expr::{Comparer, Expr, assigned, coerced};
 use ilmenite_plan::{Node, NodeKind, QueryPlan, RecursiveCtePlan, ResultColumn, SetKind, SetOp, Union};
-use ilmenite_types::{FieldType, TypeCode};
+use ilmenite_types::TypeCode;
 
 use super::Planner;
 use super::node_builders::project;
@@ -56,8 +56,7 @@ impl Planner<'_> {
         let mut inputs = Vec::with_capacity(members.len());
         for member in members {
             let plan = self.plan_input(member)?;
-            let convert = |at: usize, expr| stored_value(expr, &columns[at], &seeds.columns[at].field_type);
-            inputs.push(converted_with(plan, convert));
+            inputs.push(converted_with(plan, |at, expr| stored_value(expr, &columns[at])));
         }
 
         let rows = inputs.iter().map(|input| input.rows).sum();
@@ -167,13 +166,13 @@ fn converted(branch: QueryPlan, columns: &[ResultColumn]) -> Node {
 fn cast_value(expr: Expr, column: &ResultColumn) -> Expr {
     match column.field_type.tp {
         TypeCode::Bit => expr,
+        _ if column.field_type.is_blob() => coerced(expr, &column.field_type),
         _ => coerced(bits_as_number(expr), &column.field_type),
     }
 }
 
-/// Converts a value of a recursive member. A number or time must fit the column's type, as in an INSERT. If
-/// that type was widened, a number that does not fit the `anchor` raises a warning.
-fn stored_value(expr: Expr, column: &ResultColumn, anchor: &FieldType) -> Expr {
+/// Converts a value of a recursive member. A number or time must fit the column's type, as in an INSERT.
+fn stored_value(expr: Expr, column: &ResultColumn) -> Expr {
     let ty = &column.field_type;
     match ty.is_string()
         || matches!(
@@ -181,8 +180,7 @@ fn stored_value(expr: Expr, column: &ResultColumn, anchor: &FieldType) -> Expr {
             TypeCode::Null | TypeCode::Json | TypeCode::Double | TypeCode::Timestamp
         ) {
         true => cast_value(expr, column),
-        false if (ty.tp, ty.flen) == (anchor.tp, anchor.flen) => assigned(expr, ty, &column.name),
-        false => checked(assigned(expr, ty, &column.name), anchor, &column.name),
+        false => assigned(expr, ty, &column.name),
     }
 }
 

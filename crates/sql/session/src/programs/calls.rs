@@ -112,7 +112,10 @@ impl ProgramCalls {
                 ControlFlow::Continue(request) => request,
             };
             variables.exchange(ctx);
+            let was_strict = ctx.program_state.has_strict_caller;
+            ctx.program_state.has_strict_caller |= eval.is_strict();
             let served = self.serve(ctx, eval, request).await;
+            ctx.program_state.has_strict_caller = was_strict;
             variables.exchange(ctx);
             postponed = served?;
         }

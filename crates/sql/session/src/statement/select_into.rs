@@ -83,8 +83,8 @@ fn remove_projection(node: &mut Node) -> Option<Vec<Expr>> {
     Some(values)
 }
 
-/// Finds the items of a projection below a sort that read an earlier item's variable, and makes `values` compute them
-/// again after the sort. Returns the projection's new width.
+/// Finds the items of a projection below a sort that read an earlier item's variable, or to which strict mode
+/// applies, and makes `values` compute them again after the sort. Returns the projection's new width.
 fn defer_past_sort(node: &mut Node, targets: &[Target], values: &mut [Expr]) -> Option<usize> {
     match &mut node.kind {
         NodeKind::Limit { input, .. } | NodeKind::Sort { input, .. } => {
@@ -96,7 +96,10 @@ fn defer_past_sort(node: &mut Node, targets: &[Target], values: &mut [Expr]) -> 
         }
         NodeKind::Project { exprs, .. } => {
             for (at, value) in values.iter_mut().enumerate() {
-                if reads_any(&exprs[at], &targets[..at]) && !exprs[at].has_effect() {
+                let item = &exprs[at];
+                let is_strict =
+                    matches!(targets[at], Target::Slot(_)) && !item.args.is_empty() && !item.is_volatile();
+                if is_strict || reads_any(item, &targets[..at]) && !item.has_effect() {
                     *value = exprs[at].clone();
                     read_from_output(value, exprs);
                 }

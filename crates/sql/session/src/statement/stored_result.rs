@@ -11,7 +11,7 @@ use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ResultSink, Row, StatementOutcome};
 use ilmenite_expr::UserVariable;
-use ilmenite_parser::sql::{QueryBody, Statement};
+use ilmenite_parser::sql::Statement;
 use ilmenite_plan::ResultColumn;
 use ilmenite_program::{RowBuffer, Target};
 use ilmenite_types::Datum;
@@ -66,16 +66,7 @@ impl<'a> StoredResult<'a> {
         self.zone = ctx.vars.time_zone.clone();
         let session = StoringSession(ctx);
         let state = &mut session.0.program_state;
-        // MySQL evaluates the values of a program's variables strictly but the other clauses leniently, which can be
-        // imitated only for a query without tables.
-        let assigns_slot = self
-            .targets
-            .iter()
-            .any(|target| matches!(target, Target::Slot(_)));
-        state.result_use = match assigns_slot && has_no_tables(query) {
-            true => ResultUse::StoredStrictly,
-            false => ResultUse::Stored,
-        };
+        state.result_use = ResultUse::Stored;
         self.targets.clone_into(&mut state.frame.into_targets);
         run_prepared(session.0, query, plan, params, self).await
     }
@@ -94,13 +85,6 @@ impl<'a> StoredResult<'a> {
         }
         Ok(self.buffer)
     }
-}
-
-fn has_no_tables(statement: &Statement) -> bool {
-    let Statement::Query(query) = statement else {
-        return false;
-    };
-    matches!(&query.body, QueryBody::Select(select) if select.from.is_empty())
 }
 
 /// Runs a client's `SELECT … INTO @a, @b`.
