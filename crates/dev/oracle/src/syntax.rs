@@ -194,12 +194,6 @@ impl SyntaxRun {
         {
             return Ok(reason);
         }
-        if difference.error_offset.is_some()
-            && difference.kind.starts_with("only MySQL")
-            && self.comparison.warns_of_syntax(&statement.sql()).await
-        {
-            return Ok("Syntax that released versions accepted runs with MySQL's error as a warning.");
-        }
         let (statement, difference) = self.minimize(statement, difference).await;
         let sql = statement.sql();
         self.mysql.revive().await?;
@@ -213,7 +207,7 @@ impl SyntaxRun {
             && self.comparison.agrees_with_quoted_names(&sql, offset).await
         {
             return Ok(
-                "Extension: a reserved word or a string is a name. MySQL agrees if it is in backticks.",
+                "Extension: a word that only MySQL 8 reserves is a name. MySQL agrees if it is in backticks.",
             );
         }
         if self.comparison.agrees_with_plain_plan(&sql).await {

@@ -20,7 +20,7 @@
 //! - `digest` fingerprints statements that differ only in their literals, and `template` replaces literals
 //!   with `?` without parsing.
 //! - `source_tokens` exposes the tokens to replication, and `source_dialect` parses its sources' own clauses.
-//! - `stored_text` migrates the views and programs of earlier releases to the current syntax.
+//! - `stored_text` migrates the views, programs and expressions of earlier releases to the current syntax.
 //! - `secrets` masks passwords and credentials in statement text, and `literal` extracts the value of a
 //!   literal expression.
 //!
@@ -105,7 +105,7 @@ use parsed::bare;
 pub use source_clauses::{SourceClauses, SourceDialect};
 pub use source_dialect::parse_source;
 pub use source_tokens::{SourceToken, SourceTokenKind, own_function_in, source_tokens};
-pub use stored_text::{upgraded_body, upgraded_query};
+pub use stored_text::{upgraded_body, upgraded_expression, upgraded_query};
 use syntax_error::{failure_error, parse_with, syntax_error};
 pub use template::Template;
 

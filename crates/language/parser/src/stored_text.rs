@@ -33,6 +33,11 @@ pub fn upgraded_body(text: &str, mode: LexMode) -> String {
     upgraded(text, mode, stored_programs::parse_body)
 }
 
+/// Returns an expression of a table definition in the current syntax.
+pub fn upgraded_expression(text: &str) -> String {
+    upgraded(text, LexMode::default(), |c| grammar::value(c).map(drop))
+}
+
 /// Returns a text that `rule` parses in the current syntax. A text that no release could parse stays unchanged, and
 /// fails when it is used.
 pub(crate) fn upgraded(text: &str, mode: LexMode, rule: fn(&mut Cursor) -> Parse<()>) -> String {

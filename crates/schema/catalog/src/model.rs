@@ -312,6 +312,7 @@ pub struct IndexInfo {
     #[serde(
         rename = "condition_expr_string",
         default,
+        deserialize_with = "stored_text::expression",
         skip_serializing_if = "String::is_empty"
     )]
     pub condition: String,
@@ -396,7 +397,7 @@ pub struct TableInfo {
     pub collate: String,
     /// All columns. Visible columns come first, in order, followed by hidden columns and those being added or
     /// dropped.
-    #[serde(rename = "cols", default, deserialize_with = "null_as_empty")]
+    #[serde(rename = "cols", default, deserialize_with = "stored_text::columns")]
     pub columns: Vec<ColumnInfo>,
     #[serde(rename = "index_info", default, deserialize_with = "null_as_empty")]
     pub indexes: Vec<IndexInfo>,

@@ -6,8 +6,7 @@ use std::collections::BTreeMap;
 use ilmenite_base::{JsonCodec, json_codec};
 use ilmenite_catalog::{Catalog, Settings};
 use ilmenite_error::Result;
-use ilmenite_expr::SqlMode;
-use ilmenite_parser::{Hints, Statement, parse_single};
+use ilmenite_parser::{Hints, LexMode, Statement, parse_single};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -44,7 +43,7 @@ impl Bindings {
                 tracing::warn!(name, "cannot parse a stored plan binding; the binding is ignored");
                 continue;
             };
-            let mode = crate::lex_mode::stored_lex_mode(SqlMode(binding.sql_mode));
+            let mode = LexMode::of_sql_mode(binding.sql_mode);
             if let Ok(Statement::Query(mut hinted)) =
                 parse_single(binding.hinted.as_bytes(), mode).map(|parsed| parsed.statement)
             {

@@ -18,7 +18,6 @@ use ilmenite_plan::{Privilege, PrivilegeChecker, VirtualTable, virtual_schema};
 use ilmenite_types::{Collation, Datum};
 use ilmenite_vars::{Scope, SessionVars};
 
-use crate::lex_mode::stored_lex_mode;
 use crate::node_services::NodeServices;
 use crate::program_state::{ProgramState, ResultUse};
 use crate::sequences::SessionSequences;
@@ -273,7 +272,7 @@ impl SessionContext {
     pub fn lex_mode(&self) -> LexMode {
         LexMode {
             charset: Some(self.vars.client_charset).filter(|charset| !charset.is_kept()),
-            ..stored_lex_mode(self.vars.sql_mode)
+            ..LexMode::of_sql_mode(self.vars.sql_mode.0)
         }
     }
 

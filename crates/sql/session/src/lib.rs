@@ -6,7 +6,6 @@
 //!
 //! - `context`: [`SessionContext`], which every statement receives. `computed_variables` reads the system
 //!   variables that are derived from it, and `statement_variables` presents variables to expressions.
-//!   `lex_mode` derives the parser's settings, and `tracking` reports changes to the client.
 //! - [`program_state`] holds the variables of the running stored programs, and `security_context` switches to
 //!   their definers.
 //! - `gtid_variables` reads the variables that come from the store, and `dump` tracks binary log dumps.
@@ -57,7 +56,6 @@ mod gc_retention;
 mod gtid_variables;
 mod import_services;
 pub mod journal;
-mod lex_mode;
 mod lock_visibility;
 mod login;
 mod memory_watchdog;
@@ -98,7 +96,6 @@ pub use dump::{ActiveDump, DumpClient, DumpSlot, RegisteredReplica};
 pub use followed::{FollowedState, FollowedTablesLoader, ReplicaDuplicate};
 pub use gtid_variables::is_gtid_variable;
 pub use ilmenite_error::Warnings;
-pub use lex_mode::stored_lex_mode;
 pub use login::{Caller, PasswordCheck};
 pub use node_requests::NodeRequest;
 pub use node_services::{NodeServices, NodeServicesConfig, NodeSetting};

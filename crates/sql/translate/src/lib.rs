@@ -4,7 +4,6 @@
 #![warn(unreachable_pub)]
 
 mod alter;
-mod collation_note;
 mod column;
 mod create;
 mod foreign_key;
@@ -35,7 +34,6 @@ use alter::{alter_table, drop_index};
 use column::ColumnContext;
 use index::index_spec;
 
-pub use collation_note::note_binary_defaults_of_table;
 pub use create::create_table;
 pub use fulltext::{apply_settings, read_stopword_table, settings_in};
 pub use id_sharding::{for_cluster_version, pre_split_bits};
@@ -159,7 +157,6 @@ fn recover(what: &Recover, ctx: &TranslateContext<'_>) -> Result<DdlStatement> {
 /// Translates a parsed DDL statement into a request for the `ddl` crate. Clauses that are accepted but
 /// ignored add a warning.
 pub fn translate(ddl: &Ddl, ctx: &TranslateContext<'_>, warnings: &mut Warnings) -> Result<DdlStatement> {
-    collation_note::note_binary_defaults(ddl, ctx.utf8mb4_collation, warnings);
     let mut statement = match ddl {
         Ddl::CreateDatabase {
             name,

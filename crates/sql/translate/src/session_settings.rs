@@ -5,8 +5,8 @@ use ilmenite_catalog::SchemaView;
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::SqlMode;
 use ilmenite_parser::{Ddl, LexMode, Statement, parse_single};
+use ilmenite_session::SessionContext;
 use ilmenite_session::temporary_tables::TemporaryTables;
-use ilmenite_session::{SessionContext, stored_lex_mode};
 use ilmenite_types::{Charset, Collation, DateFlags};
 use ilmenite_vars::Scope;
 use jiff::tz::TimeZone;
@@ -93,7 +93,7 @@ impl SessionSettings {
     pub fn parse(&self, text: &str) -> Result<Ddl> {
         let mode = LexMode {
             charset: self.client_charset.as_deref().and_then(Charset::by_name),
-            ..stored_lex_mode(SqlMode(self.sql_mode))
+            ..LexMode::of_sql_mode(self.sql_mode)
         };
         // A statement's text ends with its last token, which may be inside an executable comment.
         let parsed = parse_single(text.as_bytes(), mode)

@@ -25,6 +25,12 @@ const SCHEMA: &str = r#"CREATE DATABASE syntax COLLATE utf8mb4_0900_ai_ci;
     INSERT INTO docs VALUES (1, 'black ore', '2020-01-01'), (2, 'red ore', NULL), (3, 'sand', NULL);
     CREATE FUNCTION twice(x DOUBLE) RETURNS DOUBLE DETERMINISTIC RETURN x * 2"#;
 
+/// The words that MySQL 8.4 reserves, and that MySQL 5.7 or MariaDB accepts as names.
+const UNRESERVED_ELSEWHERE: &str = "\
+    CUBE CUME_DIST DATABASE DENSE_RANK EMPTY FIRST_VALUE FUNCTION GENERATED GET GROUPING GROUPS IO_AFTER_GTIDS \
+    IO_BEFORE_GTIDS JSON_TABLE LAG LAST_VALUE LEAD NTH_VALUE NTILE OF OPTIMIZER_COSTS OPTION OVER PERCENT_RANK RANK \
+    RECURSIVE ROW ROWS ROW_NUMBER SCHEMA STORED SYSTEM VIRTUAL WINDOW";
+
 /// Words that are keywords in other dialects or in Ilmenite's extensions, but not in MySQL.
 const FOREIGN_KEYWORDS: &str = "top ilike minus semi anti apply pivot unnest nextval sequence excluded conflict \
     filter within sample asof struct try_cast overlay ceil floor substring trim position extract cast \
@@ -125,18 +131,6 @@ impl Comparison {
         }
     }
 
-    /// Returns whether Ilmenite runs a statement with a syntax error as its warning.
-    pub(super) async fn warns_of_syntax(&mut self, sql: &str) -> bool {
-        let ours = &mut self.clients[0];
-        ours.run("BEGIN").await;
-        ours.run(sql).await;
-        let warnings = ours.run("SHOW WARNINGS").await.into_rows().unwrap_or_default();
-        ours.run("ROLLBACK").await;
-        warnings
-            .iter()
-            .any(|warning| warning[1].as_deref() == Some("1064"))
-    }
-
     /// Returns whether the servers agree when MySQL does not rewrite the statement.
     pub(super) async fn agrees_with_plain_plan(&mut self, sql: &str) -> bool {
         self.clients[1].run(PLAIN_PLANS).await;
@@ -145,7 +139,7 @@ impl Comparison {
         matches!(verdict, Verdict::BothAccept)
     }
 
-    /// Returns whether MySQL agrees once the words or strings at its syntax errors are written in backticks.
+    /// Returns whether MySQL agrees once the words at its syntax errors are written in backticks.
     pub(super) async fn agrees_with_quoted_names(&mut self, sql: &str, error_offset: usize) -> bool {
         // A statement has at most two such names: one from the grammar, and one from a mutation.
         let mut pending = vec![(sql.to_owned(), error_offset, true)];
@@ -167,19 +161,28 @@ impl Comparison {
     /// Returns the statements in which one of the last three words up to `offset` is quoted, there or everywhere.
     fn with_quoted_word(&self, sql: &str, offset: usize) -> Vec<String> {
         let words = Vec::from_iter(self.word.find_iter(sql).take_while(|word| word.start() <= offset));
-        let statements = words.iter().rev().take(3).flat_map(|word| {
-            let quoted = format!("`{}`", word.as_str().trim_matches(['\'', '"']));
-            let everywhere =
-                self.word
-                    .replace_all(sql, |other: &Captures| match &other[0] == word.as_str() {
-                        true => quoted.clone(),
-                        false => other[0].to_owned(),
-                    });
-            [
-                everywhere.into_owned(),
-                [&sql[..word.start()], &quoted, &sql[word.end()..]].concat(),
-            ]
-        });
+        let is_reserved_by_mysql_8 = |word: &&regex::Match| {
+            let mut names = UNRESERVED_ELSEWHERE.split(' ');
+            names.any(|name| name.eq_ignore_ascii_case(word.as_str()))
+        };
+        let statements = words
+            .iter()
+            .rev()
+            .take(3)
+            .filter(is_reserved_by_mysql_8)
+            .flat_map(|word| {
+                let quoted = format!("`{}`", word.as_str());
+                let everywhere =
+                    self.word
+                        .replace_all(sql, |other: &Captures| match &other[0] == word.as_str() {
+                            true => quoted.clone(),
+                            false => other[0].to_owned(),
+                        });
+                [
+                    everywhere.into_owned(),
+                    [&sql[..word.start()], &quoted, &sql[word.end()..]].concat(),
+                ]
+            });
         statements.collect()
     }
 

@@ -143,13 +143,7 @@ pub(super) fn view(log: &mut Script, new: &Located, before: &SchemaView, after: 
 }
 
 fn tokens(view: &ViewInfo) -> Vec<SourceToken> {
-    let has = |mode: &str| view.sql_mode & ilmenite_binlog::sql_mode_bits(mode) != 0;
-    let mode = LexMode {
-        ansi_quotes: has("ANSI_QUOTES"),
-        no_backslash_escapes: has("NO_BACKSLASH_ESCAPES"),
-        ..LexMode::default()
-    };
-    source_tokens(view.select.as_bytes(), mode)
+    source_tokens(view.select.as_bytes(), LexMode::of_sql_mode(view.sql_mode))
 }
 
 /// Returns whether MySQL certainly accepts a CHECK OPTION for the view. Unlike Ilmenite, it refuses one for a

@@ -7,10 +7,6 @@
 use ilmenite_catalog::Name;
 use ilmenite_parser::{LexMode, SourceToken, SourceTokenKind, source_tokens};
 
-/// The bits of `sql_mode` that affect tokens, with MySQL's numbering.
-const ANSI_QUOTES: u64 = 1 << 2;
-const NO_BACKSLASH_ESCAPES: u64 = 1 << 20;
-
 /// The words that no column name can follow.
 const BEFORE_OBJECTS: [&str; 8] = [
     "CALL", "EXISTS", "INTO", "JOIN", "SEQUENCE", "TABLE", "TO", "VIEW",
@@ -26,13 +22,8 @@ pub(super) struct StoredText {
 
 impl StoredText {
     pub(super) fn new(text: &str, sql_mode: u64) -> Self {
-        let mode = LexMode {
-            ansi_quotes: sql_mode & ANSI_QUOTES != 0,
-            no_backslash_escapes: sql_mode & NO_BACKSLASH_ESCAPES != 0,
-            ..LexMode::default()
-        };
         StoredText {
-            tokens: source_tokens(text.as_bytes(), mode),
+            tokens: source_tokens(text.as_bytes(), LexMode::of_sql_mode(sql_mode)),
         }
     }
 

@@ -18,7 +18,7 @@ pub struct CheckInfo {
     /// Whether the constraint was declared inside a column definition.
     pub in_column: bool,
     /// The condition, as SQL text that parses the same under every `sql_mode`.
-    #[serde(rename = "expr_string")]
+    #[serde(rename = "expr_string", deserialize_with = "super::stored_text::expression")]
     pub condition: String,
     pub state: SchemaState,
 }

@@ -13,7 +13,11 @@ use super::{ColumnInfo, SchemaState, TableInfo};
 pub struct GeneratedColumnInfo {
     /// The generation expression, as SQL text that refers to columns by name and parses the same under every
     /// `sql_mode`.
-    #[serde(rename = "generated_expr_string", skip_serializing_if = "String::is_empty")]
+    #[serde(
+        rename = "generated_expr_string",
+        deserialize_with = "super::stored_text::expression",
+        skip_serializing_if = "String::is_empty"
+    )]
     pub expression: String,
     /// Whether the value is stored in the row. A virtual column is computed on read and stored only in index
     /// entries.

@@ -54,7 +54,7 @@ pub struct PartitionInfo {
     pub kind: PartitionKind,
     /// The partitioning expression, as SQL text that parses the same under every `sql_mode`. It is empty if
     /// the table is partitioned directly by `columns`.
-    #[serde(rename = "expr")]
+    #[serde(rename = "expr", deserialize_with = "super::stored_text::expression")]
     pub expression: String,
     /// The partitioning columns for KEY, RANGE COLUMNS and LIST COLUMNS.
     #[serde(default, deserialize_with = "null_as_empty")]

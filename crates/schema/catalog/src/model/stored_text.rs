@@ -1,12 +1,30 @@
-//! Migrates the text of views and stored programs to the current syntax when their definitions are decoded.
+//! Migrates views, stored programs and table expressions to the current syntax when their definitions are decoded.
 //!
 //! Definitions of earlier releases arrive from the store, from backups and logs, and from the records of jobs and dropped
 //! tables. Decoding is the one step that all of these share. The next write of a definition stores the result.
 
-use ilmenite_parser::{LexMode, upgraded_body, upgraded_query};
+use ilmenite_parser::{LexMode, upgraded_body, upgraded_expression, upgraded_query};
 use serde::{Deserialize, Deserializer};
 
-use super::{ProgramContext, TriggerInfo, ViewInfo};
+use super::{ColumnInfo, ProgramContext, TriggerInfo, ViewInfo, null_as_empty};
+
+/// Only 0.1.0 stored expressions that are now refused, such as `DATETIME'2020-01-01'`.
+pub(super) fn expression<'de, D: Deserializer<'de>>(stored: D) -> Result<String, D::Error> {
+    let text = String::deserialize(stored)?;
+    Ok(if text.is_empty() {
+        text
+    } else {
+        upgraded_expression(&text)
+    })
+}
+
+pub(super) fn columns<'de, D: Deserializer<'de>>(stored: D) -> Result<Vec<ColumnInfo>, D::Error> {
+    let mut columns: Vec<ColumnInfo> = null_as_empty(stored)?;
+    for column in columns.iter_mut().filter(|column| column.default_is_expr) {
+        column.default = column.default.as_deref().map(upgraded_expression);
+    }
+    Ok(columns)
+}
 
 pub(super) fn view<'de, D: Deserializer<'de>>(stored: D) -> Result<Option<Box<ViewInfo>>, D::Error> {
     let mut view = Option::<Box<ViewInfo>>::deserialize(stored)?;
@@ -29,5 +47,35 @@ pub(super) fn upgrade_program(body: &mut String, context: &mut ProgramContext) {
     if !context.has_current_syntax {
         *body = upgraded_body(body, LexMode::of_sql_mode(context.sql_mode));
         context.has_current_syntax = true;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::TableInfo;
+
+    #[test]
+    fn expressions_of_a_table_are_migrated() {
+        let old = "(`d` > DATETIME'2020-01-01 00:00:00')";
+        let mut table: TableInfo = serde_json::from_value(serde_json::json!({
+            "id": 1, "name": {"O": "t", "L": "t"}, "state": 5,
+        }))
+        .unwrap();
+        let mut column = crate::ColumnInfo::new(
+            "d",
+            ilmenite_types::FieldType::new(ilmenite_types::TypeCode::Long),
+        );
+        (column.default, column.default_is_expr) = (Some(old.into()), true);
+        column.generated.expression = old.into();
+        table.columns.push(column);
+        let table: TableInfo = serde_json::from_slice(&serde_json::to_vec(&table).unwrap()).unwrap();
+        let column = &table.columns[0];
+        for text in [&column.generated.expression, column.default.as_ref().unwrap()] {
+            assert!(ilmenite_parser::parse_expression(old).is_err());
+            assert!(
+                ilmenite_parser::parse_expression(text).is_ok() && text.contains("2020-01-01"),
+                "{text}"
+            );
+        }
     }
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use ilmenite_backup::{DatabaseBackup, Manifest};
 use ilmenite_catalog::{DatabaseProgram, Name, ProgramContext};
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::SqlMode;
-use ilmenite_session::{SessionContext, stored_lex_mode};
+use ilmenite_parser::LexMode;
+use ilmenite_session::SessionContext;
 
 use super::warn;
 
@@ -46,7 +46,7 @@ impl ProgramDefinition<'_> {
     /// Fails unless CREATE would accept the text. Replicas and the readers of a dump will run that text, so it
     /// must be exactly one definition.
     pub(super) fn check_text(&self, database: &Name) -> Result<()> {
-        let mode = stored_lex_mode(SqlMode(self.context.sql_mode));
+        let mode = LexMode::of_sql_mode(self.context.sql_mode);
         let compiled = ilmenite_program::compile_definition(&self.statement, mode);
         compiled.map(drop).map_err(|error| {
             let (kind, name) = (self.kind.to_lowercase(), self.name);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ilmenite_auth::Account;
 use ilmenite_backup::Manifest;
 use ilmenite_base::JsonCodec;
-use ilmenite_catalog::Settings;
+use ilmenite_catalog::{Settings, StoreDefaults};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{Backup, BackupSelection};
 use ilmenite_plan::Privilege;
@@ -84,6 +84,10 @@ pub(super) async fn choose(
     }
     let mut restored = RestoredSettings::default();
     for (of, values) in settings {
+        let mut values = Vec::from_iter(values);
+        if of == Settings::Variables {
+            values.extend(StoreDefaults::missing_from(&values));
+        }
         let mut changes = Vec::from_iter(values.into_iter().map(|(name, value)| (name, Some(value))));
         if of == Settings::Users {
             reconcile_root(ctx, &mut changes, is_explicit).await?;

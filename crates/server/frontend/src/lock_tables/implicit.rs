@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use ilmenite_catalog::{LockMode, ProgramContext, RoutineKind};
 use ilmenite_error::Result;
-use ilmenite_expr::SqlMode;
+use ilmenite_parser::LexMode;
 use ilmenite_planner::same_name;
 use ilmenite_program::references_of;
-use ilmenite_session::{SessionContext, stored_lex_mode};
+use ilmenite_session::SessionContext;
 
 use super::behind;
 
@@ -33,7 +33,7 @@ pub(super) fn add_tables_of_triggers(ctx: &SessionContext, locks: &mut Vec<Table
             ));
         }
         while let Some((database, text, context)) = programs.pop() {
-            let used = references_of(&text, stored_lex_mode(SqlMode(context.sql_mode)))?;
+            let used = references_of(&text, LexMode::of_sql_mode(context.sql_mode))?;
             let procedures = used.procedures.iter().map(|name| (name, RoutineKind::Procedure));
             let functions = used.functions.iter().map(|name| (name, RoutineKind::Function));
             for (name, kind) in procedures.chain(functions) {

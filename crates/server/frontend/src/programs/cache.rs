@@ -14,11 +14,12 @@ use ilmenite_catalog::{
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::SqlMode;
 use ilmenite_expr::declared_type::{CollationDefaults, field_type};
+use ilmenite_parser::LexMode;
 use ilmenite_plan::Privilege;
 use ilmenite_program::{Program, VariableKind, compile_definition};
 use ilmenite_session::program_state::{FrameLayout, Slot};
 use ilmenite_session::statement::{ExpressionPlan, PreparedPlan};
-use ilmenite_session::{SecurityContext, SessionContext, stored_lex_mode};
+use ilmenite_session::{SecurityContext, SessionContext};
 use ilmenite_types::{Charset, Collation, FieldFlags, FieldType, TypeCode};
 use ilmenite_vars::ProgramSettings;
 
@@ -174,7 +175,7 @@ fn load(ctx: &SessionContext, database: &str, definition: Definition<'_>) -> Res
     let (context, text) = (definition.context(), definition.create_statement());
     let memory = (ctx.memory).hold(PROGRAM_BYTES + text.len() as u64 * BYTES_PER_TEXT_BYTE)?;
     let sql_mode = SqlMode(context.sql_mode);
-    let program = compile_definition(&text, stored_lex_mode(sql_mode))?;
+    let program = compile_definition(&text, LexMode::of_sql_mode(sql_mode.0))?;
     let collation = |name: &str| Collation::by_name(name).ok_or_else(|| Error::unknown_collation(name));
     let client = &context.client_charset;
     let client = Charset::by_name(client).ok_or_else(|| Error::unknown_charset(client))?;

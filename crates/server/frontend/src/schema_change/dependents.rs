@@ -11,11 +11,12 @@ use ilmenite_alter::TableName;
 use ilmenite_catalog::{DatabaseProgram, Name, ProgramKind, SchemaView, TableInfo};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::SqlMode;
+use ilmenite_parser::LexMode;
 use ilmenite_plan::Privilege;
 use ilmenite_planner::same_name;
 use ilmenite_program::{References, compile_definition, references_of};
+use ilmenite_session::SessionContext;
 use ilmenite_session::simulation::{changed_tables, dropped_routines, missing_columns};
-use ilmenite_session::{SessionContext, stored_lex_mode};
 
 use super::preview::{BrokenObject, FindingKind, PreviewRow};
 use super::program_statements::broken_statement;
@@ -191,7 +192,7 @@ impl Dependent<'_> {
         schemas: [&Arc<SchemaView>; 2],
     ) -> Result<Option<Error>> {
         let mode = SqlMode(self.sql_mode);
-        let Ok(program) = compile_definition(&self.definition, stored_lex_mode(mode)) else {
+        let Ok(program) = compile_definition(&self.definition, LexMode::of_sql_mode(mode.0)) else {
             return Ok(None);
         };
         let is_changed = |table: &ilmenite_parser::TableName| {
@@ -218,7 +219,7 @@ impl Dependent<'_> {
         if removed.is_empty() {
             return None;
         }
-        let references = references_of(&self.definition, stored_lex_mode(SqlMode(self.sql_mode))).ok()?;
+        let references = references_of(&self.definition, LexMode::of_sql_mode(self.sql_mode)).ok()?;
         removed
             .iter()
             .find_map(|name| self.describe_use(&references, name))

@@ -15,7 +15,7 @@ use ilmenite_session::table_locks::renames_of;
 use ilmenite_session::{SessionContext, Warnings};
 use ilmenite_translate::{
     SessionSettings, TranslateContext, apply_settings, create_table, for_cluster_version,
-    note_binary_defaults_of_table, preceding_conversion, preceding_sort, translate,
+    preceding_conversion, preceding_sort, translate,
 };
 use ilmenite_types::{Datum, portable_zone_name};
 use ilmenite_vars::Scope;
@@ -160,7 +160,6 @@ pub(crate) async fn table_with(
 ) -> Result<TableInfo> {
     let adjusted = for_cluster_version(ctx, create).await?;
     let create = adjusted.as_ref().unwrap_or(create);
-    note_binary_defaults_of_table(create, ctx.vars.utf8mb4_collation, &mut ctx.warnings);
     let mut statement = with_warnings(ctx, |ctx, warnings| create_table(create, selected, ctx, warnings))?;
     apply_settings(ctx, &mut statement).await?;
     match statement {

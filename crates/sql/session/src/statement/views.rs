@@ -19,7 +19,6 @@ use super::eval_context::{build_options, eval_context};
 use super::result_columns::column_definitions;
 use super::tables::{Access, PlanView, StatementTables, names_in};
 use crate::context::SessionContext;
-use crate::lex_mode::stored_lex_mode;
 use crate::roles::definer_privileges;
 
 /// The `sql_mode` bits that affect how a view's text is parsed.
@@ -31,7 +30,7 @@ pub const TEXT_MODES: u64 = SqlMode::ANSI_QUOTES
 
 /// Returns the view's parsed query.
 pub(super) fn statements(ctx: &SessionContext, view: &ViewInfo) -> Result<Arc<Statements>> {
-    let mode: LexMode = stored_lex_mode(SqlMode(view.sql_mode));
+    let mode = LexMode::of_sql_mode(view.sql_mode);
     ctx.engine.parses.parse(view.select.as_bytes(), mode, &ctx.memory)
 }
 
