@@ -28,6 +28,11 @@ impl From<Error> for ParseFailure {
     }
 }
 
+/// Fails with error 1235, for syntax that MySQL accepts.
+pub(crate) fn unsupported<T>(what: &str) -> Parse<T> {
+    Err(Error::not_supported_yet(what).into())
+}
+
 pub(crate) type Parse<T> = std::result::Result<T, ParseFailure>;
 
 /// The maximum nesting of expressions, queries and tables in the text.

@@ -25,11 +25,9 @@ mod select;
 mod table;
 mod window;
 
-use ilmenite_error::Error;
-
 use crate::cursor::{Cursor, Parse};
+use crate::respelling::respelled;
 use crate::sql::{ColumnRef, Expr, Statement};
-use crate::stored_text::respelled;
 pub(crate) use dml::starts_statement;
 pub(crate) use name::{alias, variable_name};
 pub(crate) use query::{QueryOwner, query_text, starts_query};
@@ -57,8 +55,4 @@ impl Cursor<'_> {
     pub(crate) fn expr(&mut self) -> Parse<Expr> {
         respelled(self, operator::expr)
     }
-}
-
-fn unsupported<T>(what: &str) -> Parse<T> {
-    Err(Error::not_supported_yet(what).into())
 }

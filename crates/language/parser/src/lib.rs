@@ -20,7 +20,7 @@
 //! - `digest` fingerprints statements that differ only in their literals, and `template` replaces literals
 //!   with `?` without parsing.
 //! - `source_tokens` exposes the tokens to replication, and `source_dialect` parses its sources' own clauses.
-//! - `stored_text` migrates the views, programs and expressions of earlier releases to the current syntax.
+//! - `stored_text` and `respelling` migrate the views, programs and expressions of earlier releases to the current syntax.
 //! - `secrets` masks passwords and credentials in statement text, and `literal` extracts the value of a
 //!   literal expression.
 //!
@@ -63,6 +63,7 @@ mod partition;
 mod password;
 mod replica;
 mod reserved;
+mod respelling;
 mod role;
 mod secrets;
 mod sequence;

@@ -9,7 +9,8 @@ use ilmenite_store::{Check, CommitOptions, StoreRef, run_txn};
 use crate::error::{Error, Result};
 use crate::format::initial_version;
 use crate::meta::{AffectedTable, Meta, SchemaDiff, owner_marks};
-use crate::{Name, SchemaInfo, SchemaState, Settings, StoreDefaults, keys};
+use crate::store_defaults::{StoreDefaults, variable_key};
+use crate::{Name, SchemaInfo, SchemaState, keys};
 
 /// TiDB's job type number for CREATE DATABASE.
 const CREATE_SCHEMA: u8 = 1;
@@ -47,7 +48,7 @@ pub fn bootstrap_with(store: &StoreRef, defaults: StoreDefaults) -> BoxFuture<'_
                 let format = Format::of_this_program(version);
                 txn.put(keys::BOOTSTRAP, format.encode(), Check::Unchanged)?;
                 for (name, value) in defaults.variables() {
-                    txn.put(Settings::Variables.key(name), value, Check::None)?;
+                    txn.put(variable_key(name), value, Check::None)?;
                 }
                 let mut meta = Meta::new(txn);
                 let mut diff = SchemaDiff {

@@ -49,7 +49,7 @@ impl Settings {
         }
     }
 
-    pub(crate) fn key(self, name: &str) -> Bytes {
+    fn key(self, name: &str) -> Bytes {
         [self.prefix(), name.as_bytes()].concat().into()
     }
 }

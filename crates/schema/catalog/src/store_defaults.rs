@@ -7,8 +7,8 @@ use bytes::Bytes;
 use ilmenite_store::{Check, CommitOptions, StoreRef, run_txn};
 use ilmenite_types::Collation;
 
-use crate::Settings;
 use crate::error::Result;
+use crate::keys;
 
 #[derive(Debug, Clone, Copy)]
 pub struct StoreDefaults {
@@ -50,7 +50,7 @@ impl StoreDefaults {
         Self::MYSQL.variables().iter().any(|(own, _)| *own == name)
     }
 
-    /// Returns the rows that an earlier release left out of the `stored` variables of a store or a backup.
+    /// Returns the rows that an earlier release left out of the `stored` variables of a backup.
     pub fn missing_from(stored: &[(String, Bytes)]) -> Vec<(String, Bytes)> {
         let all = Self::TIDB.variables().into_iter();
         all.filter(|(name, _)| !stored.iter().any(|(other, _)| other == name))
@@ -59,14 +59,22 @@ impl StoreDefaults {
     }
 }
 
+pub(crate) fn variable_key(name: &str) -> Bytes {
+    [keys::VARIABLES, name.as_bytes()].concat().into()
+}
+
 /// Writes down the defaults of a store that an earlier release has created, so that it keeps its behaviour.
 pub(crate) async fn record_missing(store: &StoreRef) -> Result<()> {
     run_txn(store, CommitOptions::default(), |txn| {
-        let store = store.clone();
         Box::pin(async move {
-            let stored = Settings::Variables.read_at(&store, txn.start_ts()).await?;
-            for (name, value) in StoreDefaults::missing_from(&stored) {
-                txn.put(Settings::Variables.key(&name), value, Check::Unchanged)?;
+            let rows = StoreDefaults::TIDB.variables();
+            let stored = txn.batch_get(&rows.map(|(name, _)| variable_key(name))).await?;
+            for ((name, value), _) in rows
+                .into_iter()
+                .zip(stored)
+                .filter(|(_, stored)| stored.is_none())
+            {
+                txn.put(variable_key(name), value, Check::Unchanged)?;
             }
             Ok(())
         })

@@ -4,9 +4,8 @@ use ilmenite_error::Error;
 use ilmenite_types::{FixedBinaryType, GeometryType};
 
 use super::operator::{charset_name, expr};
-use super::unsupported;
 use crate::column::charset_words;
-use crate::cursor::{Cursor, Parse};
+use crate::cursor::{Cursor, Parse, unsupported};
 use crate::sql::{Cast, CastType, Expr};
 use crate::token::Symbol;
 

@@ -6,9 +6,8 @@ use super::cast::cast_type;
 use super::name::{alias, name};
 use super::operand::{introducer, is_string_literal, operand};
 use super::operator::{charset_name, expr};
-use super::unsupported;
 use crate::column::data_type;
-use crate::cursor::{Cursor, Parse};
+use crate::cursor::{Cursor, Parse, unsupported};
 use crate::sql::{CastType, Expr, JsonColumn, JsonFallback, JsonTable, JsonValue};
 use crate::token::{Symbol, Token};
 

@@ -10,11 +10,10 @@ use super::operand::operand;
 use super::operator::expr;
 use super::rows::row;
 use super::select::select;
-use super::unsupported;
 use crate::ast::VariableName;
-use crate::cursor::{Cursor, MAX_HEIGHT, Parse, ParseFailure};
+use crate::cursor::{Cursor, MAX_HEIGHT, Parse, ParseFailure, unsupported};
+use crate::respelling::respelled;
 use crate::sql::*;
-use crate::stored_text::respelled;
 use crate::token::{Symbol, Token};
 
 /// The construct that contains a query, which determines whether the query may have INTO.
@@ -202,7 +201,11 @@ pub(super) fn into(c: &mut Cursor, owner: QueryOwner) -> Parse<()> {
     }
     let first = c.index() - 1;
     let is_file = c.peek().is_any_word(&["OUTFILE", "DUMPFILE"]) && matches!(c.peek_at(1), Token::String(_));
-    let variables = c.list(variable_name)?;
+    let variables = if is_file {
+        Vec::new()
+    } else {
+        c.list(variable_name)?
+    };
     if let Some(VariableName::Local(qualifier)) = variables.last()
         && c.peek_symbol(Symbol::Dot)
     {

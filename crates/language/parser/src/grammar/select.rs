@@ -3,12 +3,12 @@
 use ilmenite_error::Error;
 
 use super::name::{alias, name, starred_table_name};
+use super::old_syntax;
 use super::operator::expr;
 use super::query::{QueryOwner, into};
 use super::table::table_ref;
 use super::window::window;
-use super::{old_syntax, unsupported};
-use crate::cursor::{Cursor, Parse};
+use crate::cursor::{Cursor, Parse, unsupported};
 use crate::lexer::lossy;
 use crate::sql::{Expr, Literal, Select, SelectItem, TableRef, UnaryOp};
 use crate::token::Symbol;

@@ -3,8 +3,7 @@
 use super::name::name;
 use super::operator::{Precedence, expr, interval_or_expr};
 use super::query::order_by;
-use super::unsupported;
-use crate::cursor::{Cursor, Parse};
+use crate::cursor::{Cursor, Parse, unsupported};
 use crate::sql::{Frame, FrameBound, Over, Window};
 use crate::token::Symbol;
 

@@ -10,7 +10,7 @@ use crate::cursor::{Cursor, Parse, ParseFailure};
 use crate::parsed::{unreadable, with_metadata};
 use crate::syntax_error::failure_error;
 use crate::token::Symbol;
-use crate::{sql, stored_text};
+use crate::{respelling, sql};
 
 /// The maximum nesting depth of compound statements. It bounds the stack for traversing and dropping a body.
 const MAX_DEPTH: usize = 256;
@@ -74,7 +74,7 @@ impl ProgramParser<'_, '_> {
             Err(failure) if self.c.is_old() => {
                 let error = failure_error(failure, self.c.text);
                 self.c.skip_rest();
-                stored_text::replace_invalid(self.c, start, &error);
+                respelling::replace_invalid(self.c, start, &error);
                 Ok(BodyStatement::Sql(Arc::new(unreadable(error))))
             }
             parsed => parsed,

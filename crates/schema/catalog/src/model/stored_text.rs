@@ -57,10 +57,7 @@ mod tests {
     #[test]
     fn expressions_of_a_table_are_migrated() {
         let old = "(`d` > DATETIME'2020-01-01 00:00:00')";
-        let mut table: TableInfo = serde_json::from_value(serde_json::json!({
-            "id": 1, "name": {"O": "t", "L": "t"}, "state": 5,
-        }))
-        .unwrap();
+        let mut table = TableInfo::default();
         let mut column = crate::ColumnInfo::new(
             "d",
             ilmenite_types::FieldType::new(ilmenite_types::TypeCode::Long),

@@ -142,12 +142,13 @@ async fn settings_reach_other_nodes() {
     }
     let value = b.setting(Settings::Variables, "autocommit").await.unwrap();
     assert_eq!(value.as_deref(), Some(&b"OFF"[..]));
-    assert_eq!(b.settings(Settings::Variables).await.unwrap().len(), 1);
+    let initial = crate::StoreDefaults::MYSQL.variables().len();
+    assert_eq!(b.settings(Settings::Variables).await.unwrap().len(), initial + 1);
     assert_eq!(b.setting(Settings::Users, "autocommit").await.unwrap(), None);
     a.put_settings(Settings::Variables, put("autocommit", None))
         .await
         .unwrap();
-    assert_eq!(b.settings(Settings::Variables).await.unwrap(), []);
+    assert_eq!(b.settings(Settings::Variables).await.unwrap().len(), initial);
     assert_eq!(b.settings(Settings::Users).await.unwrap().len(), 1);
 }
 
