@@ -94,6 +94,8 @@ impl Oracle {
         let ahead = Duration::from_millis(self.last().millis().saturating_sub((self.clock)()));
         if ahead <= BOUND_AHEAD {
             std::thread::sleep(ahead);
+            // The wait must not count as time that has passed since the bound.
+            self.state.lock().anchor = Instant::now();
         }
     }
 
