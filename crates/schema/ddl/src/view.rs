@@ -53,8 +53,8 @@ pub struct JobRow {
     /// Whether the job's record cannot be decoded, so that most fields are empty.
     pub is_unreadable: bool,
     pub query: String,
-    /// Whether the job loads rows from files or from a query.
-    pub imports: bool,
+    /// Whether the job loads rows from files, a query or a backup.
+    pub loads_rows: bool,
     /// The progress of a running build.
     pub progress: Option<JobProgress>,
     /// The factor that limits the speed of a running build.
@@ -369,7 +369,8 @@ impl Ddl {
             names_blockers: comments.has(CommentKind::Blocker),
             is_unreadable: false,
             query: job.query.clone(),
-            imports: job.statement.imports(),
+            loads_rows: job.statement.imports()
+                || matches!(job.statement, ilmenite_alter::DdlStatement::AdoptTables(_)),
             progress,
             bottleneck,
             error: job.error.as_ref().map(|e| e.to_string()),

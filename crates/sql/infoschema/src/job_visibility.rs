@@ -59,7 +59,7 @@ fn sees_definition(ctx: &SessionContext, job: &JobRow) -> bool {
     match &job.job_type {
         kind if kind.contains("view") => grants.has(Privilege::ShowView, database, table),
         kind if kind.contains("batch") => sees_values(ctx, database, table) && sees_submitter(ctx, job),
-        _ if job.imports && !sees_submitter(ctx, job) => false,
+        _ if job.loads_rows && !sees_submitter(ctx, job) => false,
         kind if kind.contains("routine") => ctx.privileges.sees_all_routine_bodies(),
         kind if kind.contains("trigger") => grants.has(Privilege::Trigger, database, table),
         kind if kind.contains("event") => grants.has(Privilege::Event, database, ""),
