@@ -90,7 +90,7 @@ fn packaged_configuration_is_valid_with_and_without_its_examples() {
         [text, &uncommented(text)].map(|text| merged(text, &[]).unwrap().0)
     }
     let [server, examples] = both::<ServerArgs>(include_str!("../../../../packaging/server.toml"));
-    assert!(server.mysql_defaults == Some(true) && server.host.is_none());
+    assert!(server.secure_file_priv.is_some() && server.host.is_none());
     assert_eq!(examples.memory_limit, Some(ByteSize(8 << 30)));
     assert!(examples.shipping.is_asked_for());
     let [_, examples] = both::<WorkerArgs>(include_str!("../../../../packaging/worker.toml"));

@@ -61,9 +61,7 @@ async fn refresh_and_flush_work_in_every_form_and_need_reload() {
     let mut root = server.connect().await;
     let mut guest = unprivileged(&server, &mut root).await;
     for statement in ["FLUSH PRIVILEGES, STATUS", "FLUSH HOSTS"] {
-        run(&mut guest, statement).await;
-        let warnings = format!("{:?}", rows(&mut guest, "SHOW WARNINGS").await);
-        assert!(warnings.contains("1227"), "{statement}: {warnings}");
+        assert_eq!(code(&mut guest, statement).await.0, 1227, "{statement}");
         run(&mut root, statement).await;
         assert!(rows(&mut root, "SHOW WARNINGS").await.is_empty(), "{statement}");
     }

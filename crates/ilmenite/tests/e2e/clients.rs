@@ -11,7 +11,7 @@ use futures::StreamExt;
 use mysql_async::prelude::Queryable;
 use mysql_async::{ChangeUserOpts, Conn, Error, Params, Row, TxOpts, Value, params};
 
-use crate::support::{Server, admin_check, code, columns, job, rows, run, text, value, within};
+use crate::support::{Server, admin_check, code, columns, rows, run, text, value, within};
 
 const TYPES: &str = "CREATE TABLE types (id INT NOT NULL PRIMARY KEY, ti TINYINT, tu TINYINT UNSIGNED, si SMALLINT, mi MEDIUMINT,
     i INT, iu INT UNSIGNED, bi BIGINT, bu BIGINT UNSIGNED, f FLOAT, dd DOUBLE, de DECIMAL(65,30), ch CHAR(10), vc VARCHAR(200),

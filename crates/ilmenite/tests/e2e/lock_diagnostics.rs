@@ -20,7 +20,7 @@ async fn session(server: &Server, statements: &[&str]) -> Conn {
 }
 
 async fn create_table(server: &Server) -> Conn {
-    let create = "CREATE TABLE t (id INT PRIMARY KEY, k VARCHAR(9), v INT, KEY by_k (k))";
+    let create = "CREATE TABLE t (id INT PRIMARY KEY, k VARCHAR(9) BINARY, v INT, KEY by_k (k))";
     session(
         server,
         &[

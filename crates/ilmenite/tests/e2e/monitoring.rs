@@ -170,7 +170,7 @@ async fn data_locks_show_who_waits_for_whom() {
     let server = Server::start().await;
     let (mut root, mut holder) = (server.connect().await, server.connect().await);
     for statement in [
-        "CREATE TABLE t (id INT PRIMARY KEY, name VARCHAR(9), a INT, UNIQUE KEY by_name (name))",
+        "CREATE TABLE t (id INT PRIMARY KEY, name VARCHAR(9) BINARY, a INT, UNIQUE KEY by_name (name))",
         "INSERT INTO t VALUES (1, NULL, 0)",
         "CREATE USER guest, watcher",
         "GRANT PROCESS ON *.* TO watcher",

@@ -8,7 +8,7 @@ use crate::support::{Server, connect_as, number, refused, rows, run, value, wait
 async fn log_has_no_literals_or_row_values() {
     let server = Server::start().await;
     let conn = &mut server.connect().await;
-    let export = format!("EXPORT QUERY (SELECT 'secret') TO '{}'", server.objects_uri());
+    let export = format!("EXPORT QUERY 'SELECT ''secret''' TO '{}'", server.objects_uri());
     for sql in [
         "CREATE TABLE p (id INT PRIMARY KEY, card VARBINARY(99), name VARCHAR(9))",
         "INSERT INTO p VALUES (1, '', 'secret'), (2, '', 'secret')",
@@ -50,8 +50,8 @@ async fn accounts_of_one_user_name_do_not_see_each_others_statements() {
     let root = &mut server.connect().await;
     run(root, "CREATE USER app").await;
     let first = &mut connect_as(&server, "app").await;
-    run(first, "SET ilmenite_slow_statement_ms = 0").await;
-    run(first, "SELECT 4111").await;
+    run(first, "SET ilmenite_slow_statement_ms = 1").await;
+    run(first, "SELECT 4111, SLEEP(0.01)").await;
     // New connections log in to the more specific account.
     run(root, "CREATE USER 'app'@'127.0.0.1'").await;
     let second = &mut connect_as(&server, "app").await;
@@ -59,7 +59,8 @@ async fn accounts_of_one_user_name_do_not_see_each_others_statements() {
         ("statements_summary", "QUERY_SAMPLE_TEXT"),
         ("slow_query", "QUERY"),
     ] {
-        let count = format!("SELECT COUNT(*) FROM information_schema.{table} WHERE {column} = 'SELECT 4111'");
+        let count =
+            format!("SELECT COUNT(*) FROM information_schema.{table} WHERE {column} LIKE 'SELECT 4111%'");
         assert_eq!(
             (number(first, &count).await, number(second, &count).await),
             (1, 0),
@@ -133,7 +134,7 @@ async fn statements_access_files_in_one_directory() {
     );
     assert_eq!(
         refused(conn, &format!("IMPORT INTO t FROM 'file://{dir}/server.toml'")).await,
-        8158
+        1290
     );
     run(
         conn,

@@ -152,7 +152,7 @@ async fn the_plan_of_a_running_statement_is_shown() {
     let (mut admin, mut conn) = (server.connect().await, server.connect().await);
     run(&mut admin, TABLE).await;
     run(&mut admin, "INSERT INTO t (id, a) VALUES (1, 9)").await;
-    let explain = format!("EXPLAIN FOR CONNECTION {}", conn.id());
+    let explain = format!("EXPLAIN FORMAT = ROW FOR CONNECTION {}", conn.id());
     assert!(rows(&mut admin, &explain).await.is_empty());
     let sleeper = tokio::spawn(async move {
         conn.exec_drop("SELECT SLEEP(3600) FROM t FORCE INDEX (a) WHERE a = ?", (9,))

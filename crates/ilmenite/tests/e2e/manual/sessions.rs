@@ -13,7 +13,9 @@ use super::page::repository;
 use crate::support::{Server, run, text};
 
 /// The columns whose values depend on timing, the machine or estimates. Only their names are compared.
-const UNSTABLE: [&str; 5] = ["PHASE", "PERCENT", "estRows", "estBytes", "info"];
+const UNSTABLE: [&str; 7] = [
+    "PHASE", "PERCENT", "rows", "filtered", "estRows", "estBytes", "info",
+];
 
 /// Returns the language and the contents of each fenced code block.
 pub(super) fn code_blocks(page: &str) -> Vec<(&str, &str)> {

@@ -7,12 +7,14 @@ use super::released::{OF_A864B524, expected, fixture, fixture_without_data, star
 use crate::support::upgrade::texts;
 use crate::support::{admin_check, binary, job, number, output, refused, rows, run, value};
 
+const PAUSED_FILE: &str =
+    "SELECT JOB_ID FROM information_schema.ddl_files WHERE FILE_NAME = 'V3__paused.sql'";
+
 #[tokio::test(flavor = "multi_thread")]
 async fn paused_file_finishes_and_applied_files_are_skipped() {
     let mut server = fixture(OF_A864B524, &[]);
     let conn = &mut start(&mut server).await;
-    let paused = "SELECT JOB_ID FROM information_schema.ddl_files WHERE FILE_NAME = 'V3__paused.sql'";
-    let paused = number(conn, paused).await;
+    let paused = number(conn, PAUSED_FILE).await;
     let build = "SELECT JOB_ID FROM information_schema.ddl_jobs WHERE END_TIME IS NULL AND PARENT_JOB_ID";
     let build = number(conn, &format!("{build} = {paused}")).await;
     run(conn, &format!("ADMIN ALTER DDL JOBS {build} MAX_WRITE_SPEED = 0")).await;
@@ -45,6 +47,12 @@ async fn paused_file_finishes_and_applied_files_are_skipped() {
 async fn file_and_backfill_can_be_undone_until_they_expire() {
     let mut server = fixture(OF_A864B524, &[]);
     let conn = &mut start(&mut server).await;
+    // The undo of a file waits for the unfinished files of its database.
+    let paused = number(conn, PAUSED_FILE).await;
+    run(conn, &format!("ADMIN CANCEL DDL JOBS {paused}")).await;
+    job::wait_for(conn, paused, 120, "rolled back", |job| job.is_over()).await;
+    let prices = "SELECT COUNT(*), price FROM filed.by_paused_file GROUP BY price";
+    assert_eq!(texts(conn, prices).await, ["200|10"]);
     // The fixture has the longest undo window, which is one year.
     let age = format!(
         "SELECT TIMESTAMPDIFF(HOUR, '{}', UTC_TIMESTAMP())",

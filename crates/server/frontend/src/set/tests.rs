@@ -139,6 +139,17 @@ async fn global_values_are_stored_and_seen_by_sessions_that_begin_later() {
 async fn storage_uri_is_validated_and_its_secrets_are_masked() {
     let node = Node::open().await;
     let mut ctx = node.session();
+    // This comes first, because the reload that follows SET GLOBAL discards a local value.
+    let (at, _) = ilmenite_vars::find("tidb_cloud_storage_uri").unwrap();
+    node.engine
+        .globals
+        .set_local(at, "s3://b/p?access-key=AKIA&secret-access-key=hush");
+    let shown = ctx.variable("tidb_cloud_storage_uri", Scope::Global).unwrap();
+    assert!(
+        shown.starts_with("s3://b/p") && !shown.contains("hush"),
+        "{shown}"
+    );
+
     let directory = tempfile::tempdir().unwrap();
     let uri = format!("file://{}", directory.path().display());
     set(&mut ctx, &format!("SET GLOBAL tidb_cloud_storage_uri = '{uri}'"))
@@ -160,15 +171,6 @@ async fn storage_uri_is_validated_and_its_secrets_are_masked() {
         "a refused URI took effect"
     );
 
-    let (at, _) = ilmenite_vars::find("tidb_cloud_storage_uri").unwrap();
-    node.engine
-        .globals
-        .set_local(at, "s3://b/p?access-key=AKIA&secret-access-key=hush");
-    let shown = ctx.variable("tidb_cloud_storage_uri", Scope::Global).unwrap();
-    assert!(
-        shown.starts_with("s3://b/p") && !shown.contains("hush"),
-        "{shown}"
-    );
     set(&mut ctx, "SET GLOBAL tidb_cloud_storage_uri = ''")
         .await
         .unwrap();

@@ -46,6 +46,13 @@ async fn words(ctx: &mut SessionContext) -> String {
     found.iter().map(shown).collect::<Vec<_>>().join(" ")
 }
 
+/// Returns a session whose tables get the collation that `words` needs.
+async fn session(node: &Node) -> SessionContext {
+    let mut ctx = node.session();
+    ok(&mut ctx, "ALTER DATABASE test COLLATE utf8mb4_bin").await;
+    ctx
+}
+
 async fn run_all(ctx: &mut SessionContext, statements: &[&str]) {
     for statement in statements {
         ok(ctx, statement).await;
@@ -55,7 +62,7 @@ async fn run_all(ctx: &mut SessionContext, statements: &[&str]) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_and_builds_give_the_same_entries_for_every_kind_of_handle() {
     let node = Node::open().await;
-    let a = &mut node.session();
+    let a = &mut session(&node).await;
     for key in [
         "PRIMARY KEY (id)",
         "PRIMARY KEY (id) NONCLUSTERED",
@@ -92,7 +99,7 @@ async fn writes_and_builds_give_the_same_entries_for_every_kind_of_handle() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn column_changes_cascades_and_undo_keep_the_entries_correct() {
     let node = Node::open().await;
-    let a = &mut node.session();
+    let a = &mut session(&node).await;
     let setup = [
         "CREATE TABLE p (name VARCHAR(20) PRIMARY KEY)",
         "CREATE TABLE t (id INT PRIMARY KEY, name VARCHAR(20), n INT,
@@ -127,7 +134,7 @@ async fn column_changes_cascades_and_undo_keep_the_entries_correct() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_index_keeps_the_settings_that_it_was_created_with() {
     let node = Node::open().await;
-    let a = &mut node.session();
+    let a = &mut session(&node).await;
     let setup = [
         "CREATE TABLE stop (value VARCHAR(30))",
         "INSERT INTO stop VALUES ('fox'), (NULL)",
@@ -166,7 +173,7 @@ async fn an_index_keeps_the_settings_that_it_was_created_with() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn imports_and_restores_produce_the_entries() {
     let node = Node::open().await;
-    let (a, files) = (&mut node.session(), tempfile::tempdir().unwrap());
+    let (a, files) = (&mut session(&node).await, tempfile::tempdir().unwrap());
     ok(a, "CREATE TABLE t (id INT PRIMARY KEY, a TEXT, FULLTEXT f (a))").await;
     write(files.path(), "first", "1,one old\n2,two\n");
     ok(a, &format!("IMPORT INTO t FROM {}", uri(files.path(), "first"))).await;
@@ -193,7 +200,7 @@ async fn imports_and_restores_produce_the_entries() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn admin_check_finds_a_wrong_frequency_and_updates_write_only_the_difference() {
     let node = Node::open().await;
-    let a = &mut node.session();
+    let a = &mut session(&node).await;
     ok(
         a,
         "CREATE TABLE t (id INT PRIMARY KEY, n INT, a TEXT, FULLTEXT f (a))",

@@ -48,7 +48,7 @@ async fn ordinary_files_give_the_same_rows_as_a_clean_one() {
                 DELIMITER //\nINSERT INTO x VALUES (1, 1, 'Søren \\\\new', 1250.5, '2022-01-31', NULL)//\n\
                 INSERT INTO x VALUES (0, 2, '', 1.25, '2022-02-03', '13:05')//";
     for (name, content, with) in [
-        ("100% sure?.csv", &wide[..], ""),
+        ("100% sure?.csv", &wide[..], r"WITH fields_escaped_by = '\\'"),
         ("a.tsv", american, options),
         ("dump.txt", dump.as_bytes(), ""),
     ] {
@@ -142,10 +142,7 @@ async fn each_file_has_its_own_header_in_all_its_parts() {
     write(
         dir.path(),
         "b.csv",
-        &format!(
-            "B\n\ntwice;x;id\n{}",
-            lines(400, |n| format!("{};x;{n}\n", 2 * n))
-        ),
+        &format!("B\n\ntwice;id\n{}", lines(400, |n| format!("{};{n}\n", 2 * n))),
     );
     write(dir.path(), "c.csv", &lines(800, |n| format!("{n};{}\n", 2 * n)));
     let import = format!(
@@ -155,7 +152,7 @@ async fn each_file_has_its_own_header_in_all_its_parts() {
     let id = ok(s, &import).await.column("Job_ID")[0].parse().unwrap();
     assert_eq!(
         warnings(s).matches("in file 'b.csv'").count(),
-        2,
+        1,
         "{}",
         warnings(s)
     );

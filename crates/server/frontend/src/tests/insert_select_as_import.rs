@@ -205,7 +205,7 @@ async fn insert_select_neither_commits_implicitly_nor_loses_concurrent_writes() 
     source(s, "INT", &["1"]).await;
     ok(s, "SET ilmenite_load_import_min_bytes = 1").await;
     ok(s, "CREATE TABLE t (id INT PRIMARY KEY, v INT)").await;
-    let explain = format!("EXPLAIN {COPY}");
+    let explain = format!("EXPLAIN FORMAT = ROW {COPY}");
     assert!(rows(s, &explain).await[0].ends_with("tried as an import"));
     for statement in ["BEGIN", COPY, "ROLLBACK"] {
         ok(s, statement).await;

@@ -61,7 +61,7 @@ async fn assert_predicted(setup: &str, script: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn values_and_keys_are_checked_as_earlier_statements_leave_them() {
-    let setup = "CREATE TABLE t (id INT PRIMARY KEY, d DECIMAL(6,2), s VARCHAR(9), n INT, j JSON);
+    let setup = "CREATE TABLE t (id INT PRIMARY KEY, d DECIMAL(6,2), s VARCHAR(9), n INT, j JSON) COLLATE utf8mb4_bin;
         INSERT INTO t VALUES (1, 1.21, 'ab', 1, '[1,1]'), (2, 1.24, 'AB', NULL, '[2]'), (3, 300, 'ac', 1, '[2,3]')";
     let script = "
         1138 ALTER TABLE t MODIFY n INT NOT NULL

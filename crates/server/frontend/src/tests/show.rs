@@ -351,7 +351,7 @@ async fn every_show_statement_returns_the_expected_columns() {
     )
     .await
     .unwrap();
-    assert_eq!(one.column("Collation"), ["utf8mb4_bin"]);
+    assert_eq!(one.column("Collation"), ["utf8mb4_0900_ai_ci"]);
     node.stop().await;
 }
 

@@ -367,6 +367,7 @@ async fn an_undo_does_not_turn_a_new_member_into_another() {
 async fn an_undo_leaves_no_orphan() {
     let node = Node::open().await;
     let a = &mut node.session();
+    ok(a, "ALTER DATABASE test COLLATE utf8mb4_bin").await;
     let script = "CREATE TABLE p (c VARCHAR(9) PRIMARY KEY); INSERT INTO p VALUES ('abc');
          CREATE TABLE t (id INT PRIMARY KEY, c VARCHAR(9), FOREIGN KEY (c) REFERENCES p (c));
          SET foreign_key_checks = 0; ALTER TABLE p MODIFY c VARCHAR(9) COLLATE utf8mb4_0900_ai_ci";
@@ -395,6 +396,7 @@ async fn an_undo_leaves_no_orphan() {
 async fn long_tier_an_undo_validates_a_large_child_before_its_lock() {
     let node = Node::open().await;
     let a = &mut node.session();
+    ok(a, "ALTER DATABASE test COLLATE utf8mb4_bin").await;
     let script = "CREATE TABLE p (c VARCHAR(9) PRIMARY KEY); INSERT INTO p VALUES ('abc');
          CREATE TABLE t (id INT PRIMARY KEY, c VARCHAR(9), FOREIGN KEY (c) REFERENCES p (c));
          SET foreign_key_checks = 0, cte_max_recursion_depth = 200000;

@@ -54,11 +54,7 @@ fn separator_and_padding_are_detected() {
             "nail|0.05 / saw|1012.5",
             "",
         ),
-        (
-            "nail;0,05\nsaw;12,5\n",
-            "nail|0.05 / saw|12.5",
-            "fields_terminated_by",
-        ),
+        ("nail;0,05\nsaw;12,5\n", "error", "fields_terminated_by"),
         ("item;cost\nnail;1,250\n", "error", "decimal_separator"),
         ("item;cost\nnail;1,250\nsaw;2,5\n", "nail|1.250 / saw|2.5", ""),
     ];
@@ -163,7 +159,7 @@ fn header_and_titles_do_not_become_rows() {
             "Oslo|1 / Rome|2",
             "line 3: A repetition",
         ),
-        ("city,Oslo\n", "city|Oslo", "add WITH header"),
+        ("city,Oslo\n", "error", "add WITH header"),
         ("town,zip\nOslo,0150\nRome,00184\n", "error", "add WITH header"),
         (
             "Hull,HU1\nOslo,0150\nBath,BA1\n",
@@ -184,7 +180,7 @@ fn header_and_titles_do_not_become_rows() {
     };
     let cases = [
         ("post_code,city\n0150,Oslo\n", "Oslo|0150", ""),
-        ("city,zip\nOslo,0150\n", "error", "unknown columns ('zip')"),
+        ("city,zip\nOslo,0150\n", "Oslo|0150", ""),
         ("zip,city\n0150,Oslo\n", "error", "unknown columns ('zip')"),
         (
             "sep=;\ncity;post_code\nOslo;0150\n",
