@@ -94,6 +94,7 @@ pub fn remake(table: &TableInfo, number: u64, rng: &mut StdRng) -> Option<Vec<Al
                 columns: Vec::new(),
                 enforced: true,
                 in_column: false,
+                validates_strictly: false,
                 condition: "a IS NULL OR a >= 0 AND b <> ''".into(),
                 state: SchemaState::None,
             }),
@@ -130,6 +131,7 @@ pub(crate) fn hash(column: &str, count: u64) -> PartitionInfo {
         definitions: names.map(PartitionDefinition::named).collect(),
         num: count,
         exchanged: false,
+        placement: None,
         compiled: Default::default(),
         unknown: Default::default(),
     }

@@ -13,9 +13,9 @@ use crate::support::{Server, admin_check, code, connect_as, job, number, refused
 
 /// The statements that need the newest cluster version. A change that adds a version replaces them.
 const NEW_FEATURES: [&str; 3] = [
-    "CREATE TABLE random_ids (id BIGINT PRIMARY KEY AUTO_RANDOM)",
-    "CREATE TABLE sharded SHARD_ROW_ID_BITS = 4 SELECT 1 AS a",
-    "ALTER TABLE plain SHARD_ROW_ID_BITS = 4",
+    "CREATE TABLE visits (at TIMESTAMP, day DATE AS (DATE(at) USING TIME ZONE '+09:00'))",
+    "CREATE TABLE spread PARTITION BY LINEAR HASH (a) PARTITIONS 3 SELECT 1 AS a",
+    "ALTER TABLE plain ADD CHECK (HOUR(FROM_UNIXTIME(a)) < 18 USING TIME ZONE '+09:00')",
 ];
 const ROWS: i64 = 20_000;
 

@@ -13,6 +13,7 @@ mod info;
 mod json;
 mod json_schema;
 mod json_search;
+mod local_time;
 mod locale;
 mod math;
 mod misc;

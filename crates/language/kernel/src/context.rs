@@ -370,6 +370,8 @@ pub struct EvalContext {
     params: Arc<[Datum]>,
     outer: Arc<[Datum]>,
     stores_result: bool,
+    /// The zone of local times. It is the statement's, except in a table's expression that has a zone of its own.
+    pub time_zone: TimeZone,
 }
 
 impl Deref for EvalContext {
@@ -389,6 +391,7 @@ impl Default for EvalContext {
 impl EvalContext {
     pub fn new(statement: StatementFacts) -> Self {
         EvalContext {
+            time_zone: statement.time_zone.clone(),
             statement: Arc::new(statement),
             params: Arc::new([]),
             outer: Arc::new([]),
@@ -441,6 +444,14 @@ impl EvalContext {
     pub fn for_stored_result(&self) -> Self {
         EvalContext {
             stores_result: true,
+            ..self.clone()
+        }
+    }
+
+    /// Returns a copy of the context whose local times are in `zone`.
+    pub fn in_zone(&self, zone: &TimeZone) -> Self {
+        EvalContext {
+            time_zone: zone.clone(),
             ..self.clone()
         }
     }

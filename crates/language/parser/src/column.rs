@@ -1,10 +1,12 @@
 //! Parses column definitions and data types.
 
-use ilmenite_types::{FixedBinaryType, GeometryType};
+use ilmenite_error::Error;
+use ilmenite_types::{FixedBinaryType, GeometryType, portable_zone_name, time_zone};
 
 use super::ast::*;
 use super::canonical::expression_text;
-use super::cursor::{Cursor, Parse};
+use super::cursor::{Cursor, Parse, ParseFailure};
+use super::expression_zone::with_time_zone;
 use super::foreign_key::references;
 use crate::SourceDialect;
 use crate::sql;
@@ -55,7 +57,6 @@ fn auto_random(c: &mut Cursor) -> Parse<AutoRandomDef> {
     let mut def = AutoRandomDef {
         shard_bits: 5,
         range_bits: 64,
-        is_commented: c.lexed.is_in_comment(c.text, c.offset()),
     };
     let bits = |c: &mut Cursor| c.unsigned().map(|bits| u8::try_from(bits).unwrap_or(u8::MAX));
     c.expect_word("AUTO_RANDOM")?;
@@ -172,9 +173,21 @@ pub(crate) fn global(c: &mut Cursor) -> bool {
     c.any_word(&["GLOBAL", "LOCAL"]) == Some("GLOBAL")
 }
 
+/// Parses a table's expression with its optional zone. Returns the expression and the stored text.
+pub(crate) fn table_expression(c: &mut Cursor) -> Parse<(sql::Expr, String)> {
+    let (expr, mut zone) = (c.expr()?, None);
+    if c.words(&["USING", "TIME", "ZONE"]) {
+        let name = c.string()?;
+        let known = time_zone(&name).ok_or_else(|| ParseFailure::Error(Error::unknown_time_zone(&name)))?;
+        zone = Some(portable_zone_name(&known));
+    }
+    let text = with_time_zone(&expression_text(&expr), zone.as_deref());
+    Ok((expr, text))
+}
+
 /// Parses a parenthesized expression and returns its canonical text for the catalog.
 fn in_parentheses(c: &mut Cursor) -> Parse<String> {
-    Ok(expression_text(&c.parenthesized(Cursor::expr)?))
+    Ok(c.parenthesized(table_expression)?.1)
 }
 
 /// Parses `CHECK (condition) [[NOT] ENFORCED]`.

@@ -2,7 +2,6 @@
 //! ALGORITHM and LOCK.
 
 use super::ast::*;
-use super::canonical::expression_text;
 use super::column;
 use super::cursor::{Cursor, Parse, ParseFailure};
 use crate::token::Symbol;
@@ -113,9 +112,9 @@ fn index_parts(c: &mut Cursor, index: &mut IndexDef) -> Parse<()> {
     let is_fulltext = index.kind == IndexKind::Fulltext;
     index.parts = c.list(|c| {
         if c.peek_symbol(Symbol::LParen) {
-            let expr = c.parenthesized(Cursor::expr)?;
+            let (expr, text) = c.parenthesized(column::table_expression)?;
             return Ok(IndexPartDef::Expression {
-                text: expression_text(&expr),
+                text,
                 expr,
                 descending: c.any_word(&["ASC", "DESC"]) == Some("DESC"),
             });
@@ -177,7 +176,7 @@ fn index_options(c: &mut Cursor, index: &mut IndexDef) -> Parse<()> {
         {
             c.ignore("ADD_COLUMNAR_REPLICA_ON_DEMAND");
         } else if c.word("WHERE") {
-            index.condition = Some(expression_text(&c.expr()?));
+            index.condition = Some(column::table_expression(c)?.1);
         } else if !vector_option(c, index)? {
             return Ok(());
         }

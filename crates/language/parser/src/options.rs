@@ -134,6 +134,10 @@ fn table_option(c: &mut Cursor, options: &mut TableOptions) -> Parse<bool> {
     } else if c.word("TTL") {
         c.symbol(Symbol::Eq);
         c.expr()?;
+        // Ignoring the option would keep rows that the user expects to be deleted. A source has accepted it already.
+        if c.mode.source.is_none() {
+            return Err(ParseFailure::Error(Error::not_supported_yet("TTL")));
+        }
         c.ignore("TTL");
     } else if c.words(&["REMOVE", "TTL"]) {
         c.ignore("TTL");

@@ -9,18 +9,20 @@ use ilmenite_error::Error;
 
 /// Parses the clause after `PARTITION BY`.
 pub(crate) fn partition_by(c: &mut Cursor) -> Parse<PartitionBy> {
-    if c.word("LINEAR") {
-        if !c.peek_word("HASH") && !c.peek_word("KEY") {
-            return c.stop();
-        }
-        c.ignore("LINEAR");
+    let is_linear = c.word("LINEAR");
+    if is_linear && !c.peek_word("HASH") && !c.peek_word("KEY") {
+        return c.stop();
     }
+    let mut is_algorithm_1 = false;
     let (method, of) = match c.any_word(&["RANGE", "LIST", "HASH", "KEY"]) {
         Some("KEY") => {
             if c.word("ALGORITHM") {
                 c.expect(Symbol::Eq)?;
-                c.unsigned()?;
-                c.ignore("KEY ALGORITHM");
+                is_algorithm_1 = match c.unsigned()? {
+                    1 => true,
+                    2 => false,
+                    _ => return c.stop(),
+                };
             }
             (PartitionMethod::Key, columns(c)?)
         }
@@ -41,6 +43,8 @@ pub(crate) fn partition_by(c: &mut Cursor) -> Parse<PartitionBy> {
     let mut found = PartitionBy {
         method,
         of,
+        is_linear,
+        is_algorithm_1,
         count: None,
         partitions: Vec::new(),
         interval: None,

@@ -111,6 +111,7 @@ impl JobContext {
             session.context().job_origin = JobOrigin::Replication;
         }
         let context = session.context();
+        context.is_migrating = true;
         (context.user, context.host) = (user.clone(), host.clone());
         context.act_as(UserPrivileges::new(&accounts, account, host, active));
         Ok(session)

@@ -42,13 +42,13 @@ pub use copies::{DatabaseObjects, default_sequences, detach_database, detach_tab
 pub use create_table::{build_table, copy_table};
 pub use exchange::{begin_row_ids, check_exchange, end_exchange, have_same_layout};
 pub use foreign_key::{
-    AllowedDifferences, check_equal_sizes, check_foreign_key_values, child_key_path, link_foreign_key,
-    missing_parent, referential_action_warnings, rename_constraints,
+    AllowedDifferences, check_equal_sizes, check_foreign_key_values, check_referential_actions,
+    child_key_path, link_foreign_key, missing_parent, rename_constraints,
 };
 use index::forbid_nulls;
 pub use index::recompute_key_flags;
 pub use index::{build_index, index_warnings};
-pub use layout::{altered_columns, apply_new_layout, copy_target, layout_target};
+pub use layout::{altered_table, apply_new_layout, copy_target, layout_target};
 pub use partition::{change_partitions, repartitioned_table};
 pub use programs::{add_trigger, altered_event};
 pub use publish::publish_alter;

@@ -102,6 +102,10 @@ pub struct JobSettings {
     pub time_zone: String,
     /// Whether the session's SQL mode has TIME_TRUNCATE_FRACTIONAL.
     pub truncates_fractions: bool,
+    /// Whether the session's SQL mode is strict.
+    pub is_strict: bool,
+    /// Whether the session's SQL mode has NO_ZERO_DATE.
+    pub forbids_zero_dates: bool,
     /// Whether a change that scans or writes rows stays invisible until `ADMIN COMPLETE DDL JOBS`
     /// (`ilmenite_ddl_postpone_publish`).
     pub postpones: bool,
@@ -150,6 +154,8 @@ impl Default for JobSettings {
             foreign_key_checks: true,
             time_zone: "+00:00".into(),
             truncates_fractions: false,
+            is_strict: false,
+            forbids_zero_dates: false,
             postpones: false,
             announces: false,
             window: String::new(),

@@ -4,6 +4,7 @@
 
 pub(crate) mod program;
 pub(crate) mod properties;
+mod row_expressions;
 pub(crate) mod script;
 pub(crate) mod undo;
 

@@ -423,7 +423,7 @@ impl<'a> MetaReader<'a> {
 
 /// Reads and writes metadata inside a transaction.
 pub struct Meta<'a> {
-    txn: &'a mut Transaction,
+    pub(crate) txn: &'a mut Transaction,
 }
 
 impl<'a> Meta<'a> {

@@ -47,7 +47,7 @@ pub use handle_key::HandleKeyOptions;
 pub use id_sharding::{AutoRandom, IdLayout, MAX_SHARD_BITS};
 pub use index_kind::IndexKind;
 pub use lineage::{FirstIds, TableLineage};
-pub use partition::{PartitionDefinition, PartitionInfo, PartitionKind};
+pub use partition::{MysqlPlacement, PartitionDefinition, PartitionInfo, PartitionKind};
 pub use program::{DatabaseProgram, ProgramContext, ProgramId, ProgramKind};
 pub use repartitioning::{ExchangeRule, RepartitionTarget, RowNumbering, TargetLayout};
 pub use retained::{NonUndoableJobs, RetainedColumn, RetainedIndex};

@@ -3,7 +3,7 @@
 
 use crate::auto_id::Counter;
 use crate::error::Result;
-use crate::meta::{Meta, row_number_key};
+use crate::meta::{Meta, parse_decimal, row_number_key};
 use crate::{Catalog, SchemaId, TableId};
 
 impl Catalog {
@@ -19,6 +19,11 @@ impl Catalog {
 }
 
 impl Meta<'_> {
+    /// Returns the last row number that is in use or reserved.
+    pub async fn row_number(&self, schema: SchemaId, table: TableId) -> Result<u64> {
+        Ok(parse_decimal(self.txn.get(&row_number_key(schema, table)).await?)? as u64)
+    }
+
     /// Sets the last row number that is in use.
     pub fn set_row_number(&mut self, schema: SchemaId, table: TableId, last: u64) -> Result<()> {
         self.put_counter(row_number_key(schema, table), last)

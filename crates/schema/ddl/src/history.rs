@@ -1,10 +1,11 @@
-//! Deletes finished jobs from the history when their retention (`ilmenite_ddl_history_days`) has passed.
+//! Deletes finished jobs from the history when their retention (`ilmenite_ddl_history_days`) has passed, and starts
+//! the erasure of the row values that they quote.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use ilmenite_alter::Result;
+use ilmenite_alter::{JobId, Result};
 use ilmenite_catalog::{OwnerTerm, PeriodicService, ServiceResult};
 use ilmenite_store::rows::{self, ConditionalWrite, ConditionalWriteOutcome};
 use ilmenite_store::{KeyRange, ScanOptions};
@@ -68,6 +69,26 @@ impl<F: Fn() -> Option<Duration> + Send + Sync> PeriodicService for HistoryPrune
     }
 }
 
+struct ValueEraser {
+    ddl: Arc<Ddl>,
+    /// No job with a lower id has values.
+    first: JobId,
+}
+
+impl PeriodicService for ValueEraser {
+    fn pause(&self) -> Duration {
+        PASS_INTERVAL
+    }
+
+    fn run<'a>(&'a mut self, _: &'a OwnerTerm) -> BoxFuture<'a, ServiceResult> {
+        Box::pin(async move {
+            let now = self.ddl.worker.store.timestamp().await?;
+            self.first = self.ddl.erase_expired_values(self.first, now.millis()).await?;
+            Ok(())
+        })
+    }
+}
+
 impl Ddl {
     /// Prunes the history whenever this node is the DDL owner, until `stop` is cancelled. `retention` returns the
     /// current setting, or `None` to retain all jobs.
@@ -82,6 +103,13 @@ impl Ddl {
             last_pass: None,
         };
         self.worker.catalog.spawn_periodic("DDL history", stop, pruner);
+        let eraser = ValueEraser {
+            ddl: self.clone(),
+            first: 0,
+        };
+        self.worker
+            .catalog
+            .spawn_periodic("values in the DDL history", stop, eraser);
     }
 
     /// Deletes the expired jobs among the first `PAGE_JOBS` of `range`, together with their throughput

@@ -40,7 +40,7 @@ use row_copy::RowCopy;
 pub use rows::DeleteRange;
 pub(crate) use rows::{
     DroppedTable, JobStore, ObjectSweep, SAMPLES_PREFIX, delete_range_job, delete_range_key, dropped_key,
-    history_key, job_key, samples_key, source_key, storage_key, sweep_key,
+    history_key, index_ranges, job_key, samples_key, source_key, storage_key, sweep_key,
 };
 pub(crate) use undo_record::UndoRecord;
 pub(crate) use unreadable::{JobList, JobRecord, UnreadableJob};
@@ -284,6 +284,12 @@ pub struct Job {
     /// Whether conversions cut off excess fractional seconds instead of rounding.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub truncates_fractions: bool,
+    /// Whether the submitting session's SQL mode is strict.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_strict: bool,
+    /// Whether the submitting session's SQL mode has NO_ZERO_DATE.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub forbids_zero_dates: bool,
     /// The number of key ranges that the job has scheduled for deletion so far.
     #[serde(default)]
     pub delete_ranges: u32,
@@ -445,6 +451,8 @@ impl Job {
             loose_foreign_keys: !settings.foreign_key_checks,
             time_zone: settings.time_zone.clone(),
             truncates_fractions: settings.truncates_fractions,
+            is_strict: settings.is_strict,
+            forbids_zero_dates: settings.forbids_zero_dates,
             delete_ranges: 0,
             removed_partitions: Vec::new(),
             is_outcome_ready: false,

@@ -30,6 +30,7 @@ mod preview;
 mod progress;
 mod purge;
 mod receipt;
+mod row_values;
 mod samples;
 mod script;
 mod skipped;

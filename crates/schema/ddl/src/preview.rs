@@ -154,7 +154,10 @@ impl Simulation {
     }
 
     async fn try_apply(&mut self, request: &JobRequest) -> Result<DdlPreview> {
-        request.statement.check_version(&self.worker.catalog).await?;
+        request
+            .statement
+            .for_cluster_version(&self.worker.catalog, request.settings.origin)
+            .await?;
         let unreadable = self.validate_virtual_columns(request).await?;
         let (run, after) = self.run_and_validate(request).await?;
         self.validated.iter().try_for_each(first_problem)?;

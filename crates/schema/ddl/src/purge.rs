@@ -2,7 +2,8 @@
 //!
 //! 1. `prepare_purge` checks that the job has something to purge.
 //! 2. `end_undo_window` marks the job in the history, which refuses every later undo, and releases its
-//!    dropped tables and partitions.
+//!    dropped tables and partitions, and what tables that were dropped later retain for it. It also erases the row
+//!    values that the history has of the job's tables.
 //! 3. The caller runs `release_statements` as ordinary jobs, because retained indexes and columns are part of
 //!    a table's definition.
 //!
@@ -12,10 +13,10 @@ use ilmenite_alter::{AlterAction, DdlStatement, JobId, Result, TableName, UndoTa
 use ilmenite_catalog::TableInfo;
 use ilmenite_error::Error;
 use ilmenite_store::Timestamp;
-use ilmenite_store::rows::{self, StoredMetadataRow};
+use ilmenite_store::rows::{self, ConditionalWrite, ConditionalWriteOutcome, StoredMetadataRow};
 
 use crate::ddl::Ddl;
-use crate::job::{DroppedTable, Job, JobState, UndoRecord, history_key};
+use crate::job::{DroppedTable, Job, JobState, UndoRecord, delete_range_key, history_key, index_ranges};
 
 fn cannot_purge<T>(id: JobId, reason: impl std::fmt::Display) -> Result<T> {
     Err(Error::cannot_purge_job(id, reason).into())
@@ -38,9 +39,40 @@ fn closed_window_reason(job: &Job, now: Timestamp) -> Option<String> {
     })
 }
 
+fn retains_objects(table: &TableInfo, id: JobId) -> bool {
+    table.retained_indexes.iter().any(|retained| retained.job == id)
+        || table.kept_columns.iter().any(|retained| retained.job == id)
+}
+
+/// Makes a dropped table forget what it retains for `job`, and schedules the entries of those indexes for deletion.
+fn release_from_dropped(
+    stored: &StoredMetadataRow<DroppedTable>,
+    job: &mut Job,
+    change: &mut ConditionalWrite,
+) -> Result<()> {
+    let (mut dropped, id) = (stored.value.clone(), job.id);
+    let table = &mut dropped.table;
+    for retained in table
+        .retained_indexes
+        .iter()
+        .filter(|retained| retained.job == id)
+    {
+        for range in index_ranges(table, retained.index.id) {
+            change.put(delete_range_key(id, job.delete_ranges), rows::encode(&range)?);
+            job.delete_ranges += 1;
+        }
+    }
+    table.retained_indexes.retain(|retained| retained.job != id);
+    table.kept_columns.retain(|retained| retained.job != id);
+    table.lineage.undo_windows.retain(|(job, _)| *job != id);
+    change.replace(stored, &dropped)?;
+    Ok(())
+}
+
 impl Ddl {
     /// Returns the statements that would undo job `id` or recover its tables, whose privileges a purge
-    /// requires. There are none if the job cannot be reversed now. Fails if the job has nothing to purge.
+    /// requires, or the statement of a failed job. There are none if the job cannot be reversed now. Fails if the job
+    /// has nothing to purge.
     pub async fn prepare_purge(&self, id: JobId) -> Result<Vec<DdlStatement>> {
         for queued in self.worker.rows.jobs().await? {
             if queued.value.id == id {
@@ -52,16 +84,22 @@ impl Ddl {
                 return cannot_purge(id, format!("job {} is undoing it", queued.value.id));
             }
         }
-        let (job, dropped) = (
-            self.history_row(id).await?.value,
-            self.tables_dropped_by(id).await?,
+        let job = self.history_row(id).await?.value;
+        let mut dropped = self.tables_dropped_by(id).await?;
+        dropped.extend(
+            self.dropped_tables_retaining(id)
+                .await?
+                .into_iter()
+                .map(|row| row.value),
         );
         let (is_released, now) = (
             self.release_statements(id).await?.is_empty(),
             self.worker.store.timestamp().await?,
         );
         let is_released = is_released && dropped.is_empty() && !self.worker.is_incomplete(&job).await?;
-        if let Some(reason) = closed_window_reason(&job, now).filter(|_| is_released) {
+        if let Some(reason) = closed_window_reason(&job, now).filter(|_| is_released)
+            && self.worker.related_jobs_with_values(&job).await?.is_empty()
+        {
             return cannot_purge(id, reason);
         }
         let undo = job.plan_undo(&self.worker.catalog.view(), &UndoTarget::new(id), now);
@@ -70,11 +108,14 @@ impl Ddl {
                 schema: dropped.schema,
                 table: dropped.table.name,
             }),
-            job: Some(id),
+            job: Some(dropped.job),
             to: None,
             with_outside_keys: true,
         });
-        Ok(recoveries.chain(undo.map(|plan| plan.statement)).collect())
+        let failed = (job.state != JobState::Synced).then_some(job.statement);
+        Ok(recoveries
+            .chain(undo.ok().map(|plan| plan.statement).or(failed))
+            .collect())
     }
 
     /// Makes job `id` final, and schedules the tables and partitions that it has dropped for deletion.
@@ -85,8 +126,18 @@ impl Ddl {
             .undo
             .get_or_insert_with(|| UndoRecord::new(Vec::new(), 0, now));
         (undo.is_purged, undo.until_ms) = (true, undo.until_ms.min(now.millis()));
-        let options = worker.catalog.commit_options()?;
-        if worker.rows.replace(&stored, &job, options).await? {
+        let mut change = ConditionalWrite::default();
+        for dropped in self.dropped_tables_retaining(id).await? {
+            release_from_dropped(&dropped, &mut job, &mut change)?;
+        }
+        change.replace(&stored, &job)?;
+        if change
+            .commit(&worker.store, worker.catalog.commit_options()?)
+            .await?
+            == ConditionalWriteOutcome::Written
+        {
+            worker.reap_soon(id);
+            Box::pin(worker.erase_related_values(&job)).await?;
             if job.statement.script().is_some() {
                 worker.purge_script(&job).await?;
             }
@@ -107,8 +158,7 @@ impl Ddl {
         let (now, view) = (self.worker.store.timestamp().await?, self.worker.catalog.view());
         let retains = |table: &TableInfo| {
             let mut windows = table.lineage.undo_windows.iter();
-            table.retained_indexes.iter().any(|retained| retained.job == id)
-                || table.kept_columns.iter().any(|retained| retained.job == id)
+            retains_objects(table, id)
                 || (table.has_rows() && windows.any(|(job, until_ms)| *job == id && *until_ms > now.millis()))
         };
         let tables = view.all_tables().filter(|table| retains(table));
@@ -132,6 +182,13 @@ impl Ddl {
     async fn history_row(&self, id: JobId) -> Result<StoredMetadataRow<Job>> {
         let row = rows::read(&self.worker.store, history_key(id)).await?;
         row.ok_or(ilmenite_alter::DdlError::JobNotFound { id })
+    }
+
+    /// Returns the dropped tables that retain columns or indexes for the undo of job `id`.
+    async fn dropped_tables_retaining(&self, id: JobId) -> Result<Vec<StoredMetadataRow<DroppedTable>>> {
+        let mut all = self.worker.rows.dropped_tables().await?;
+        all.retain(|dropped| retains_objects(&dropped.value.table, id));
+        Ok(all)
     }
 
     async fn tables_dropped_by(&self, id: JobId) -> Result<Vec<DroppedTable>> {

@@ -70,6 +70,11 @@ impl CheckedSchema {
 }
 
 impl Job {
+    /// Returns whether the job neither repeats the change of a replication source nor restores an earlier definition.
+    pub(crate) fn is_new_change(&self) -> bool {
+        !self.origin.is_replicated() && self.undoes().is_none()
+    }
+
     /// Returns the job that this job undoes, if any.
     pub fn undoes(&self) -> Option<JobId> {
         let target = self.undo_target.as_ref();

@@ -43,6 +43,7 @@ mod stalls;
 mod statistics;
 mod step;
 mod step_catalog;
+mod strict_mode;
 mod submit;
 mod table_recovery;
 mod undo;

@@ -92,9 +92,12 @@ pub async fn erase_expired_values(txn: &mut Transaction, table: &TableInfo) -> R
         return Ok(());
     };
     let used = table.used_column_ids();
-    known
-        .columns
-        .retain(|column| used.contains(&column.id) || column.id == ilmenite_catalog::EXTRA_HANDLE_ID);
+    // If the rows get new keys, the old keys are expired values too.
+    let keeps_keys = table.new_row_ids().is_none();
+    known.columns.retain(|column| {
+        used.contains(&column.id) || (keeps_keys && column.id == ilmenite_catalog::EXTRA_HANDLE_ID)
+    });
+    known.kept.retain(|_| keeps_keys);
     for sampled in &mut known.kept {
         sampled.row = Bytes::copy_from_slice(expired.filter(&sampled.row));
     }

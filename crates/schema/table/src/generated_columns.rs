@@ -1,7 +1,7 @@
 //! Evaluates generated columns and CHECK constraints, in the same way for writes, reads and index builds.
 //!
 //! Expressions are compiled once per table version and do not depend on the session's time zone, SQL mode or
-//! current time. A row's index entry is therefore the same no matter which session or job computes it.
+//! current time. An expression's own text can specify a zone. A row's index entry is therefore the same no matter which session or job computes it.
 
 mod array_cells;
 mod back_conversion;
@@ -62,6 +62,8 @@ struct CompiledGeneratedColumn {
     index: Option<String>,
     /// The context that replaces the caller's, if the conversion truncates fractional seconds.
     truncating_context: Option<TruncatingContext>,
+    /// The zone in which the value is computed, unless it is UTC.
+    zone: Option<TimeZone>,
     /// Whether a text must name a member of the ENUM or SET type, and cannot stand for a position.
     requires_member_names: bool,
 }
@@ -102,7 +104,9 @@ impl CompiledGeneratedColumn {
         let expression = &column.generated.expression;
         let compiled = TableExpr::for_reader(reader, table, expression, owner)?;
         let is_bare_column = compiled.is_column();
-        let TableExpr { expr, reads, .. } = compiled;
+        let TableExpr {
+            expr, reads, zone, ..
+        } = compiled;
         let casts_json = matches!((&expr.op, &expr.args[..]), (Op::Cast { .. }, [x]) if x.field_type().tp == TypeCode::Json);
         let tolerates_failed_cast = column.generated.hidden && casts_json && !column.field_type.is_string();
         let mut indexes = table.indexes.iter().filter(|_| column.generated.hidden);
@@ -111,6 +115,7 @@ impl CompiledGeneratedColumn {
         Ok(CompiledGeneratedColumn {
             truncating_context: rules.truncates_fractions.then(TruncatingContext::new),
             requires_member_names: rules.requires_member_names && (from.is_string() || from.elems.is_some()),
+            zone,
             position: column.offset,
             reads,
             name: column.name.original.clone(),
@@ -127,7 +132,20 @@ impl CompiledGeneratedColumn {
         })
     }
 
+    /// Computes the column's value. TIMESTAMP values are in UTC.
     fn value(&self, row: &[Datum], context: &EvalContext) -> Result<Datum> {
+        let Some(zone) = &self.zone else {
+            return self.local_value(row, context);
+        };
+        Ok(match self.local_value(row, &context.in_zone(zone))? {
+            Datum::Time(time) if self.field_type.tp == TypeCode::Timestamp => {
+                Datum::Time(time.convert_zone(zone, &TimeZone::UTC)?)
+            }
+            value => value,
+        })
+    }
+
+    fn local_value(&self, row: &[Datum], context: &EvalContext) -> Result<Datum> {
         let (from, to) = (self.value.field_type(), &self.field_type);
         let truncating = self.truncating_context.as_ref();
         let context = truncating.map_or(context, |own| own.for_row_of(context));
@@ -232,8 +250,6 @@ fn converts_via_string(from: &FieldType, to: &FieldType, is_shadow: bool) -> boo
         TypeCode::Float => is_member || to.is_string(),
         TypeCode::Double => is_shadow && (is_member || to.is_string()),
         TypeCode::NewDecimal if is_member => is_shadow,
-        // Released versions accept a string that is too short for the leading zeros, and omit them.
-        TypeCode::NewDecimal if !to.is_blob() && to.flen < from.flen + i32::from(from.decimal > 0) => false,
         _ if is_shadow && to.is_string() => from.tp == TypeCode::Year || from.flags.has(FieldFlags::ZEROFILL),
         _ => is_shadow && is_member && from.is_integer(),
     }
@@ -297,7 +313,7 @@ fn compile(table: &TableInfo) -> Result<Vec<CompiledGeneratedColumn>> {
 pub(crate) struct RowExpressions {
     columns: Vec<CompiledGeneratedColumn>,
     /// The enforced CHECK constraints, with their names and states.
-    checks: Vec<(String, SchemaState, Expr)>,
+    checks: Vec<(String, SchemaState, TableExpr)>,
     /// The positions of the TIMESTAMP columns that expressions read or compute. They are converted to UTC for
     /// evaluation.
     timestamps: Vec<usize>,
@@ -319,7 +335,7 @@ impl RowExpressions {
                 let compiled =
                     TableExpr::for_reader(reader, table, &check.condition, ExprOwner::Check(name))?;
                 used_columns.extend(&compiled.reads);
-                checks.push((name.clone(), check.state, compiled.expr));
+                checks.push((name.clone(), check.state, compiled));
             }
         }
         let new_members: Vec<_> = table
@@ -389,7 +405,7 @@ impl RowExpressions {
             };
         }
         for (name, state, condition) in &self.checks {
-            if condition.eval_bool(row, table_context)? == Some(false) {
+            if condition.holds(row, table_context)? == Some(false) {
                 let error = ilmenite_error::Error::check_violated(name);
                 return Err(match state {
                     SchemaState::Public => Error::Expression(error),

@@ -116,7 +116,8 @@ pub use key_bounds::{has_unnumbered_row, max_auto_id, max_row_id, row_handles};
 pub use limiter::ByteRateLimiter;
 pub use locked_keys::{has_lockable_backfill, rewrites_rows, write_locked_keys};
 pub use partition::{
-    Partitioner, StoredRowPartitioner, check_partitions, check_retyped_column, is_allowed_in_column_list,
+    Partitioner, StoredRowPartitioner, check_partitions, check_retyped_column, hashes_alike,
+    is_allowed_in_column_list,
 };
 pub use projection::Projection;
 pub use ranges::{SizedKeyRange, part_bytes, split_range, split_range_by_size, whole_tables};

@@ -4,12 +4,15 @@
 //! keys equal those of an index on the columns, so key ranges map to ranges of partitions. The integer result
 //! of a partitioning expression has a separate key encoding.
 
+mod key_hash;
 mod rules;
 mod stored_rows;
 
 use std::sync::Arc;
 
-use ilmenite_catalog::{PartitionDefinition, PartitionInfo, PartitionKind, TableId, TableInfo};
+use ilmenite_catalog::{
+    MysqlPlacement, PartitionDefinition, PartitionInfo, PartitionKind, TableId, TableInfo,
+};
 use ilmenite_codec::{ColumnCodec, prefix_next};
 use ilmenite_error::Error as SqlError;
 use ilmenite_expr::{EvalContext, Expr, value as convert};
@@ -18,6 +21,7 @@ use jiff::tz::TimeZone;
 
 use crate::error::{Error, Result};
 use crate::generated_columns::{ExprOwner, TableExpr};
+pub use key_hash::hashes_alike;
 pub use rules::{check_partitions, check_retyped_column, is_allowed_in_column_list};
 pub use stored_rows::StoredRowPartitioner;
 
@@ -36,6 +40,7 @@ pub struct Partitioner {
     columns: Vec<usize>,
     value: PartitioningValue,
     mapping: PartitionMapping,
+    placement: Option<MysqlPlacement>,
     /// Whether any partitioning column is a TIMESTAMP.
     reads_timestamps: bool,
     /// Whether the partitioning expression is a monotonically increasing function of a single column.
@@ -53,7 +58,7 @@ pub struct Partitioner {
 enum PartitioningValue {
     Columns(Vec<ColumnCodec>),
     Expression(Expr),
-    /// A CRC-32 of the column values, for KEY partitioning.
+    /// A hash of the column values, for KEY partitioning.
     KeyHash(Vec<FieldType>),
 }
 
@@ -102,6 +107,7 @@ impl Partitioner {
             columns,
             value,
             mapping: PartitionMapping::Modulo,
+            placement: partition.placement,
             is_monotonic: is_monotonic(&partition.expression),
             uses_to_days: ["to_days(", "to_seconds("]
                 .iter()
@@ -314,43 +320,38 @@ impl Partitioner {
     }
 
     fn hash_position(&self, row: &[Datum]) -> Result<usize> {
-        let count = self.ids.len() as i64;
-        let types = match &self.value {
-            PartitioningValue::KeyHash(types) => types,
-            PartitioningValue::Expression(expr) => {
-                let number = match expr.eval(row, &self.context)? {
-                    Datum::Null => 0,
-                    Datum::Int(n) => n,
-                    other => convert::to_i128(&other, &self.context)? as i64,
-                };
-                return Ok((number % count).unsigned_abs() as usize);
+        let null = if self.placement.is_some() { i64::MIN } else { 0 };
+        let number = match &self.value {
+            PartitioningValue::KeyHash(types) => {
+                let values = self.columns.iter().map(|at| &row[*at]).zip(types);
+                i64::from(match self.placement {
+                    Some(placement) => key_hash::of_mysql(values, placement.is_algorithm_1)?,
+                    None => key_hash::of_tidb(values),
+                })
             }
-            PartitioningValue::Columns(_) => {
-                let number = match &row[self.columns[0]] {
-                    Datum::Int(n) => *n,
-                    Datum::UInt(n) => *n as i64,
-                    _ => 0,
-                };
-                return Ok((number % count).unsigned_abs() as usize);
-            }
+            PartitioningValue::Expression(expr) => match expr.eval(row, &self.context)? {
+                Datum::Null => null,
+                Datum::Int(n) => n,
+                other => convert::to_i128(&other, &self.context)? as i64,
+            },
+            PartitioningValue::Columns(_) => match &row[self.columns[0]] {
+                Datum::Int(n) => *n,
+                Datum::UInt(n) => *n as i64,
+                _ => null,
+            },
         };
-        let mut hasher = crc32fast::Hasher::new();
-        for (at, ty) in self.columns.iter().zip(types) {
-            match &row[*at] {
-                Datum::Null => hasher.update(&[0]),
-                value => {
-                    let text = ilmenite_expr::text_of(&normalize_for_hash(value, ty), ty);
-                    if ty.is_string() && !ty.is_binary_string() {
-                        let mut key = Vec::with_capacity(text.len() * 2);
-                        ty.collation.sort_key(&text, &mut key);
-                        hasher.update(&key);
-                    } else {
-                        hasher.update(&text);
-                    }
-                }
-            }
+        let count = self.ids.len();
+        if !self.placement.is_some_and(|placement| placement.is_linear) {
+            return Ok((number % count as i64).unsigned_abs() as usize);
         }
-        Ok(hasher.finalize() as usize % self.ids.len())
+        // LINEAR takes the lowest bits, and one bit less if they name no partition.
+        let mask = count.next_power_of_two() - 1;
+        let position = number as usize & mask;
+        Ok(if position < count {
+            position
+        } else {
+            position & (mask >> 1)
+        })
     }
 
     fn range_bound(&self, table: &TableInfo, definition: &PartitionDefinition) -> Result<Vec<u8>> {
@@ -406,20 +407,6 @@ impl Partitioner {
     }
 }
 
-/// Normalizes a value before hashing. A time in a lookup may have more or fewer fractional digits than the
-/// column.
-fn normalize_for_hash(value: &Datum, ty: &FieldType) -> Datum {
-    let digits = ty.decimal.clamp(0, 6) as u8;
-    match value {
-        Datum::Time(time) => Datum::Time(time.with_fsp(digits)),
-        Datum::Duration(time) => Datum::Duration(time.with_fsp(digits)),
-        // Adding 0.0 turns -0.0 into 0.0.
-        Datum::Double(number) => Datum::Double(number + 0.0),
-        Datum::Float(number) => Datum::Float(number + 0.0),
-        other => other.clone(),
-    }
-}
-
 /// The monotonically increasing partitioning expressions, as the SQL text before and after the column name.
 const MONOTONIC_EXPRESSIONS: [(&str, &str); 8] = [
     ("to_days(", ")"),
@@ -454,7 +441,11 @@ fn compile_partitioning_value(
                 .map(|column| column.offset)
                 .ok_or_else(SqlError::partition_field_missing)
         });
-        let columns = columns.collect::<Result<Vec<_>, _>>()?;
+        let mut columns = columns.collect::<Result<Vec<_>, _>>()?;
+        if partition.placement.is_some() {
+            // MySQL hashes the columns in the table's order.
+            columns.sort_unstable();
+        }
         let types = columns.iter().map(|at| &table.columns[*at].field_type);
         let value = match partition.kind {
             PartitionKind::Key => PartitioningValue::KeyHash(types.cloned().collect()),

@@ -26,6 +26,8 @@ enum RelocationMethod {
     Keep,
     /// The row is unchanged, and gets a handle that determines its position among the sorted rows.
     Sort(Box<SortedHandleMaker>),
+    /// The row is unchanged, and its number becomes its row id.
+    Renumber(NumberColumn),
     /// The row is unchanged, and its primary key becomes its handle.
     Cluster {
         /// The decoder of the key's columns, and their positions in the target table.
@@ -62,6 +64,10 @@ impl RowRelocator {
                 row_ids: NumberColumn::for_table(table)?,
                 keeps_handle: !target.has_clustered_key() && table.row_numbering.is_none(),
             }
+        } else if let Some(numbers) =
+            NumberColumn::for_table(table)?.filter(|_| table.new_row_ids().is_some())
+        {
+            RelocationMethod::Renumber(numbers)
         } else if !layout.order.is_empty() {
             RelocationMethod::Sort(Box::new(SortedHandleMaker::new(table, &layout.order)?))
         } else if !target.has_clustered_key() || key_parts(table)? == key_parts(target)? {
@@ -100,6 +106,9 @@ impl RowRelocator {
     ) -> Result<Option<(Handle, &'a [u8])>> {
         match &mut self.method {
             RelocationMethod::Keep => Ok(Some((handle.to_owned(), stored))),
+            RelocationMethod::Renumber(numbers) => {
+                Ok(numbers.read(stored)?.map(|id| (Handle::Int(id as i64), stored)))
+            }
             RelocationMethod::Sort(handles) => Ok(Some((
                 handles.handle(from, &Bytes::copy_from_slice(stored), handle)?,
                 stored,

@@ -179,8 +179,10 @@ fn column_default(column: &ColumnInfo, zone: &TimeZone) -> Option<String> {
     ))
 }
 
-/// Escapes the quotes and backslashes in an expression, as MySQL's `information_schema` does.
-pub(crate) fn quotes_escaped(expression: &str) -> String {
+/// Escapes the quotes and backslashes in an expression, as MySQL's `information_schema` does. Omits the expression's
+/// time zone, because tools compare the text with their own.
+pub(crate) fn quotes_escaped(text: &str) -> String {
+    let (expression, _) = ilmenite_parser::split_time_zone(text);
     expression.replace('\\', "\\\\").replace('\'', "\\'")
 }
 

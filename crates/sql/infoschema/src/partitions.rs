@@ -1,8 +1,8 @@
 //! Formats partition definitions for `information_schema.PARTITIONS`.
 
-use ilmenite_auth::quote::identifier;
+use ilmenite_auth::quote::{identifier, quoted};
 use ilmenite_catalog::{PartitionDefinition, PartitionKind, TableInfo};
-use ilmenite_types::Datum;
+use ilmenite_types::{Datum, default_bytes};
 
 use crate::define::maybe_text;
 
@@ -21,6 +21,7 @@ pub(crate) fn partition_columns(table: &TableInfo, at: usize) -> [Datum; 9] {
     columns[2] = Datum::UInt(at as u64 + 1);
     columns[4] = Datum::text(match by_columns && partition.kind != PartitionKind::Key {
         true => format!("{kind} COLUMNS"),
+        false if partition.is_linear() => format!("LINEAR {kind}"),
         false => kind.to_owned(),
     });
     columns[6] = match by_columns {
@@ -35,15 +36,33 @@ pub(crate) fn partition_columns(table: &TableInfo, at: usize) -> [Datum; 9] {
 /// Formats the values of a LIST partition as SQL.
 pub(crate) fn listed_values(one: &PartitionDefinition) -> String {
     let tuples = one.in_values.iter().map(|tuple| match &tuple[..] {
-        [only] => only.clone(),
-        several => format!("({})", several.join(",")),
+        [_] => literals(tuple),
+        several => format!("({})", literals(several)),
     });
     tuples.collect::<Vec<_>>().join(",")
 }
 
+/// Formats stored partition values as a list of literals that survive a dump.
+pub(crate) fn literals(values: &[String]) -> String {
+    let literal = |value: &String| {
+        let Some(inner) = value.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\'')) else {
+            return value.clone();
+        };
+        let text = inner.replace("''", "'").replace("\\\\", "\\");
+        let bytes = default_bytes(&text);
+        match std::str::from_utf8(&bytes) {
+            Ok(text) => quoted(text),
+            Err(_) => bytes
+                .iter()
+                .fold("_binary 0x".to_owned(), |hex, byte| hex + &format!("{byte:02X}")),
+        }
+    };
+    Vec::from_iter(values.iter().map(literal)).join(",")
+}
+
 fn partition_values(one: &PartitionDefinition) -> Option<String> {
     match (one.less_than.is_empty(), one.in_values.is_empty()) {
-        (false, _) => Some(one.less_than.join(",")),
+        (false, _) => Some(literals(&one.less_than)),
         (_, false) => Some(listed_values(one)),
         _ => None,
     }

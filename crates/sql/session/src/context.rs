@@ -69,6 +69,8 @@ pub struct SessionContext {
     pub job_origin: JobOrigin,
     /// Whether the session repeats a replication source's statement, which read-only mode does not prevent.
     pub is_replicating: bool,
+    /// Whether the session copies the objects of another server for a migration.
+    pub is_migrating: bool,
     /// The connection's TLS properties, or `None` if the connection is unencrypted.
     pub tls: Option<TlsClient>,
     pub statement: Arc<StatementContext>,
@@ -141,6 +143,7 @@ impl SessionContext {
             client_found_rows: false,
             job_origin: JobOrigin::Client,
             is_replicating: false,
+            is_migrating: false,
             tls: None,
             plan: None,
             planning_nanos: AtomicU64::new(0),

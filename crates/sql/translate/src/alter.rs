@@ -1,6 +1,6 @@
 //! Translates the clauses of ALTER TABLE into actions, preserving their order.
 
-use ilmenite_alter::schema::{altered_columns, begin_alter, clusters_key};
+use ilmenite_alter::schema::{altered_table, begin_alter, clusters_key};
 use ilmenite_alter::{
     AlterAction as Action, ColumnPosition as Position, DdlStatement, NewPartitioning, TableName as Target,
 };
@@ -14,11 +14,13 @@ use ilmenite_parser::{
 use ilmenite_session::Warnings;
 use ilmenite_types::{Collation, FieldFlags, TypeCode};
 
-use super::column::{ColumnContext, ColumnDefault, check_info, declared_column, default_of};
+use super::column::{
+    ColumnContext, ColumnDefault, check_converted_default, check_info, declared_column, default_of,
+};
 use super::create::auto_id_cache;
 use super::foreign_key::foreign_key;
 use super::generated_key::loses_key;
-use super::id_sharding::{auto_random_action, existing_auto_random, for_alter, row_id_bits};
+use super::id_sharding::{auto_random_action, existing_auto_random, row_id_bits};
 use super::index::{check_primary_parts, column_key};
 use super::partition::{check_partitions_named, partition_change, partition_info};
 use super::row_order::row_order;
@@ -76,7 +78,7 @@ pub(crate) fn alter_table(
     if let Some(change) = division.filter(|_| sorts || !actions.is_empty()) {
         actions.push(repartition(change, existing, &actions, ctx)?);
     }
-    actions.extend(row_order(existing, (clauses, &actions), online, warnings)?);
+    actions.extend(row_order(existing, (clauses, &actions), warnings)?);
     if let Some(change) = division.filter(|_| matches!(actions[..], [] | [Action::Repartition(_)])) {
         return Ok(DdlStatement::AlterPartitions {
             change: partition_change(change, ctx.table(&target), ctx)?,
@@ -85,7 +87,7 @@ pub(crate) fn alter_table(
         });
     }
     refer_to_renamed_table(&target, &mut actions);
-    actions.extend(rebuild(&target, clauses, online, ctx, warnings));
+    actions.extend(rebuild(&target, clauses, online, ctx));
     for action in &mut actions {
         if let Action::AddColumn { column, .. } | Action::ModifyColumn { column, .. } = action {
             column.generated.pending_rules.validates = online.validates && column.is_virtual();
@@ -105,6 +107,7 @@ pub(crate) fn alter_table(
         }
     }
     if let Some(table) = ctx.table(&target) {
+        check_converted_defaults(table, &actions)?;
         warn_of_ignored_clustering(table, clauses, &actions, warnings);
         if ctx.generate_primary_key && loses_key(table, &actions) {
             return Err(Error::not_supported_yet(
@@ -119,6 +122,22 @@ pub(crate) fn alter_table(
         table: target,
         actions,
     })
+}
+
+/// Checks the defaults of the columns to which CONVERT TO gives another character set.
+fn check_converted_defaults(table: &TableInfo, actions: &[Action]) -> Result<()> {
+    let converts = |action: &Action| matches!(action, Action::Charset { columns: true, .. });
+    if !actions.iter().any(converts) {
+        return Ok(());
+    }
+    let keeps_charset = |new: &ColumnInfo| {
+        let old = table.column_by_id(new.id);
+        old.is_some_and(|old| old.field_type.charset().name == new.field_type.charset().name)
+    };
+    // The job reports an invalid clause.
+    let after = altered_table(table, actions).unwrap_or_default();
+    let mut converted = after.public_columns().filter(|column| !keeps_charset(column));
+    converted.try_for_each(check_converted_default)
 }
 
 fn index_scopes(change: &PartitionChange) -> Vec<(Name, bool)> {
@@ -142,7 +161,8 @@ fn repartition(
     let partition = match (change, table) {
         (PartitionChange::Divide(by, _), Some(table)) => {
             // The job reports an invalid clause, unless an earlier job makes it valid.
-            let columns = altered_columns(table, actions);
+            let columns =
+                altered_table(table, actions).map(|after| Vec::from_iter(after.public_columns().cloned()));
             let columns = columns.unwrap_or_else(|_| table.public_columns().cloned().collect());
             Some(Box::new(partition_info(by, &columns, ctx)?))
         }
@@ -161,7 +181,6 @@ fn rebuild(
     clauses: &[AlterAction],
     online: &OnlineOptions,
     ctx: &TranslateContext<'_>,
-    warnings: &mut Warnings,
 ) -> Option<Action> {
     let is_requested = online.rebuilds
         || clauses.iter().any(|clause| match clause {
@@ -172,14 +191,9 @@ fn rebuild(
     let table = ctx
         .table(target)
         .filter(|_| is_requested && ctx.own_table(target).is_none())?;
-    if !table.needs_rebuild(ctx.now.as_millisecond().max(0) as u64) {
-        return None;
-    }
-    if online.algorithm.as_deref() == Some("INSTANT") {
-        warnings.warn(&Error::option_ignored("FORCE or ENGINE with ALGORITHM=INSTANT"));
-        return None;
-    }
-    Some(Action::REBUILD)
+    table
+        .needs_rebuild(ctx.now.as_millisecond().max(0) as u64)
+        .then_some(Action::REBUILD)
 }
 
 /// Adds a warning if a new primary key does not get the CLUSTERED or NONCLUSTERED option that it specifies.
@@ -347,7 +361,6 @@ impl AlterTableTranslator<'_> {
         place: &Option<ColumnPosition>,
         if_not_exists: bool,
     ) -> Result<()> {
-        let column = &*for_alter(column, Default::default(), self.warnings);
         let mut info = declared_column(column, &self.column_ctx, self.warnings)?;
         let ctx = self.ctx;
         let table = ctx.table(&self.target).cloned().unwrap_or_default();
@@ -373,7 +386,6 @@ impl AlterTableTranslator<'_> {
         place: &Option<ColumnPosition>,
     ) -> Result<()> {
         let auto_random = existing_auto_random(self.ctx.table(&self.target).map(|table| &**table), name);
-        let column = &*for_alter(column, auto_random, self.warnings);
         let mut info = declared_column(column, &self.column_ctx, self.warnings)?;
         let before = existing_column(self.ctx, &self.target, name);
         let in_primary = before
@@ -407,13 +419,7 @@ impl AlterTableTranslator<'_> {
         if existing.is_generated() {
             return Err(Error::wrong_usage("DEFAULT", "generated column"));
         }
-        let found = default_of(
-            column,
-            default,
-            &existing.field_type,
-            &self.column_ctx,
-            self.warnings,
-        )?;
+        let found = default_of(column, default, &existing.field_type, &self.column_ctx)?;
         let (default, is_expr) = match found {
             ColumnDefault::Literal(text) => (Some(text), false),
             ColumnDefault::Expression(text) => (Some(text), true),

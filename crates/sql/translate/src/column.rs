@@ -31,14 +31,14 @@ pub(crate) fn declared_column(
     warnings: &mut Warnings,
 ) -> Result<ColumnInfo> {
     let is_empty = || def.default.as_ref().and_then(literal_value) == Some(Datum::text(""));
-    match column_info(def, ctx, warnings) {
+    match column_info(def, ctx) {
         Err(error) if error.code == code::blob_cant_have_default && !ctx.is_strict && is_empty() => {
             warnings.warn(&error);
             let without_default = ColumnDef {
                 default: None,
                 ..def.clone()
             };
-            column_info(&without_default, ctx, warnings)
+            column_info(&without_default, ctx)
         }
         other => other,
     }
@@ -46,11 +46,7 @@ pub(crate) fn declared_column(
 
 /// Builds the catalog's representation of a column. Key flags are not set here, because they are derived from
 /// the table's indexes.
-pub(crate) fn column_info(
-    def: &ColumnDef,
-    ctx: &ColumnContext,
-    warnings: &mut Warnings,
-) -> Result<ColumnInfo> {
+pub(crate) fn column_info(def: &ColumnDef, ctx: &ColumnContext) -> Result<ColumnInfo> {
     let mut field_type = field_type(&def.name, &def.data_type, ctx.collations)?;
     let numeric = field_type.is_integer() || matches!(field_type.tp, TypeCode::Float | TypeCode::Double);
     if def.generates_ids() && !numeric {
@@ -74,7 +70,7 @@ pub(crate) fn column_info(
         field_type.flags.set(FieldFlags::ON_UPDATE_NOW, true);
     }
     let default = match &def.default {
-        Some(expr) => default_of(&def.name, expr, &field_type, ctx, warnings)?,
+        Some(expr) => default_of(&def.name, expr, &field_type, ctx)?,
         None => ColumnDefault::None,
     };
     if def.generates_ids() && !matches!(default, ColumnDefault::None) {
@@ -148,6 +144,7 @@ pub(crate) fn check_info(def: &CheckDef) -> CheckInfo {
         in_column: def.column.is_some(),
         condition: def.condition.clone(),
         state: SchemaState::None,
+        validates_strictly: false,
     }
 }
 
@@ -181,31 +178,35 @@ fn is_now(name: &str) -> bool {
         .any(|known| name.eq_ignore_ascii_case(known))
 }
 
-/// Applies the range and rounding of FLOAT(M,D) and DOUBLE(M,D), and the repertoire of a character set. Released
-/// versions accepted characters outside the repertoire, so those become `?` with a warning.
-fn as_stored(value: Datum, field_type: &FieldType, column: &str, warnings: &mut Warnings) -> Result<Datum> {
-    let is_text = field_type.is_string() && !field_type.is_binary_string();
+/// Applies the range and rounding of FLOAT(M,D) and DOUBLE(M,D). Fails if the column's character set lacks a
+/// character of the value.
+fn as_stored(value: Datum, field_type: &FieldType, column: &str) -> Result<Datum> {
     let source = match value {
         Datum::Float(_) | Datum::Double(_) => field_type,
-        _ if is_text => &FieldType {
+        _ if is_text(field_type) => &FieldType {
             collation: Collation::UTF8MB4_BIN,
             ..field_type.clone()
         },
         _ => return Ok(value),
     };
-    let convert = |is_strict| {
-        let eval = EvalContext::new(StatementFacts {
-            writes: is_strict,
-            ..StatementFacts::default()
-        });
-        convert_for_column(value.clone(), source, field_type, column, &eval)
-    };
-    match convert(true) {
-        Err(_) if is_text && matches!(&value, Datum::Bytes(text) if std::str::from_utf8(text).is_ok()) => {
-            warnings.warn(&Error::invalid_default(column));
-            convert(false)
+    let eval = EvalContext::new(StatementFacts {
+        writes: true,
+        ..StatementFacts::default()
+    });
+    convert_for_column(value, source, field_type, column, &eval).map_err(|_| Error::invalid_default(column))
+}
+
+fn is_text(field_type: &FieldType) -> bool {
+    field_type.is_string() && !field_type.is_binary_string()
+}
+
+/// Checks that the character set of a converted column has the characters of its constant default.
+pub(crate) fn check_converted_default(column: &ColumnInfo) -> Result<()> {
+    match &column.default {
+        Some(text) if !column.default_is_expr && is_text(&column.field_type) => {
+            as_stored(Datum::text(text), &column.field_type, &column.name.original).map(drop)
         }
-        converted => converted,
+        _ => Ok(()),
     }
 }
 
@@ -215,7 +216,6 @@ pub(crate) fn default_of(
     expr: &sql::Expr,
     field_type: &FieldType,
     ctx: &ColumnContext,
-    warnings: &mut Warnings,
 ) -> Result<ColumnDefault> {
     let invalid = || Error::invalid_default(column);
     if let Some(fsp) = current_timestamp(expr) {
@@ -261,8 +261,7 @@ pub(crate) fn default_of(
         field_type.tp,
         TypeCode::Date | TypeCode::DateTime | TypeCode::Timestamp
     );
-    let has_characters = matches!(field_type.tp, TypeCode::Enum | TypeCode::Set)
-        || field_type.is_string() && !field_type.is_binary_string();
+    let has_characters = matches!(field_type.tp, TypeCode::Enum | TypeCode::Set) || is_text(field_type);
     let bytes = match (&bytes, field_type.tp) {
         // A BIT column takes a number by its value and a string by its bytes.
         (Literal::Number(digits), TypeCode::Bit) => {
@@ -304,7 +303,7 @@ pub(crate) fn default_of(
                 .and_then(|()| time.convert_zone(&ctx.zone, &jiff::tz::TimeZone::UTC))
                 .map_err(|_| invalid())?,
         ),
-        other => as_stored(other, field_type, column, warnings).map_err(|_| invalid())?,
+        other => as_stored(other, field_type, column)?,
     };
     let text = datum.to_default(field_type).unwrap_or_default();
     Ok(ColumnDefault::Literal(text))

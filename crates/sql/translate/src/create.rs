@@ -1,42 +1,24 @@
 //! Translates CREATE TABLE.
 
 use ilmenite_alter::schema::build_table;
-use ilmenite_alter::{CreateTable as NewTable, DdlError, DdlStatement, IndexPart, IndexSpec};
+use ilmenite_alter::{CreateTable as NewTable, DdlStatement, IndexPart, IndexSpec};
 use ilmenite_catalog::{Checks, ColumnInfo, TableInfo};
-use ilmenite_error::{Error, Result, code};
+use ilmenite_error::{Error, Result};
 use ilmenite_expr::declared_type::collation_said;
 use ilmenite_parser::{CreateTable, PRE_SPLIT_REGIONS, TableOptions};
 use ilmenite_session::Warnings;
-use ilmenite_types::Collation;
 
 use super::column::{check_info, declared_column};
+use super::expression_zones::assign_in_new_table;
 use super::foreign_key::foreign_key;
 use super::generated_key::add_generated_key;
-use super::id_sharding::{auto_random, is_commented, pre_split_bits, row_id_bits, without_comments};
+use super::id_sharding::{auto_random, pre_split_bits, row_id_bits};
 use super::index::{check_primary_parts, column_key, index_spec};
 use super::partition::partition_info;
 use super::{TranslateContext, check_engine};
 
 /// Translates CREATE TABLE. For CREATE TABLE … SELECT, `selected` holds the query's output columns.
 pub fn create_table(
-    create: &CreateTable,
-    selected: Vec<ColumnInfo>,
-    ctx: &TranslateContext<'_>,
-    warnings: &mut Warnings,
-) -> Result<DdlStatement> {
-    if create.columns.iter().any(is_commented) {
-        let is_valid = match create_as_written(create, selected.clone(), ctx, &mut warnings.clone()) {
-            Ok(DdlStatement::CreateTable(new)) => build_table(&new).is_ok(),
-            _ => false,
-        };
-        if !is_valid {
-            return create_as_written(&without_comments(create, warnings), selected, ctx, warnings);
-        }
-    }
-    create_as_written(create, selected, ctx, warnings)
-}
-
-fn create_as_written(
     create: &CreateTable,
     selected: Vec<ColumnInfo>,
     ctx: &TranslateContext<'_>,
@@ -132,7 +114,9 @@ fn create_as_written(
         if_not_exists: create.if_not_exists,
     });
     apply_options(&mut new, create, warnings)?;
-    Ok(DdlStatement::CreateTable(with_legacy_bounds(new, warnings)))
+    let mut statement = DdlStatement::CreateTable(new);
+    assign_in_new_table(&mut statement, ctx.expression_zone);
+    Ok(statement)
 }
 
 /// Sets the options that are only displayed, and those that shard the ids.
@@ -154,39 +138,6 @@ fn apply_options(new: &mut NewTable, create: &CreateTable, warnings: &mut Warnin
         new.table.set_option(PRE_SPLIT_REGIONS, None);
     }
     Ok(())
-}
-
-/// Gives `latin1_bin` partitioning columns the order of version 0.1.0, if the bounds increase only in that order.
-/// The rows of a dump then return to the partitions that they came from.
-fn with_legacy_bounds(new: Box<NewTable>, warnings: &mut Warnings) -> Box<NewTable> {
-    let Some(partition) = &new.table.partition else {
-        return new;
-    };
-    let is_affected = |column: &ColumnInfo| {
-        column.field_type.collation == Collation::LATIN1_BIN
-            && partition
-                .columns
-                .iter()
-                .any(|name| name.lower == column.name.lower)
-    };
-    let is_unordered = |error: DdlError| Error::from(error).code == code::partition_ranges_not_increasing;
-    if !new.table.columns.iter().any(is_affected) || !build_table(&new).is_err_and(is_unordered) {
-        return new;
-    }
-    let mut legacy = new.clone();
-    for column in legacy
-        .table
-        .columns
-        .iter_mut()
-        .filter(|column| is_affected(column))
-    {
-        column.field_type.collation = Collation::LEGACY_LATIN1_BIN;
-    }
-    if build_table(&legacy).is_err() {
-        return new;
-    }
-    warnings.warn(&Error::partition_ranges_not_increasing());
-    legacy
 }
 
 /// Merges the defined and selected columns of CREATE TABLE … SELECT. Columns that are only defined come

@@ -35,10 +35,7 @@ pub(crate) fn add_generated_key(
         ));
     }
     let key = key_column();
-    columns.insert(
-        0,
-        column_info(&key, ctx, &mut ilmenite_session::Warnings::default())?,
-    );
+    columns.insert(0, column_info(&key, ctx)?);
     for (offset, column) in columns.iter_mut().enumerate() {
         column.offset = offset;
     }

@@ -1,23 +1,15 @@
 //! Translates the column attribute AUTO_RANDOM and the table option SHARD_ROW_ID_BITS.
-//!
-//! Earlier releases skipped the comment in which TiDB's dumps have AUTO_RANDOM. Such a comment therefore never makes a
-//! statement fail. It is ignored, with a warning, if it cannot take effect.
-
-use std::borrow::Cow;
 
 use ilmenite_alter::AlterAction;
 use ilmenite_catalog::{AutoRandom, MAX_SHARD_BITS, TableInfo};
 use ilmenite_error::{Error, Result, Warnings};
-use ilmenite_parser::{AutoRandomDef, ColumnDef, CreateTable, PRE_SPLIT_REGIONS};
-use ilmenite_session::SessionContext;
-use ilmenite_store::cluster_version::SHARDED_IDS;
+use ilmenite_parser::{AutoRandomDef, ColumnDef, PRE_SPLIT_REGIONS};
 
 /// Returns the column's AUTO_RANDOM attribute, or zeros if it has none.
 pub(crate) fn auto_random(column: &ColumnDef) -> Result<AutoRandom> {
     let Some(AutoRandomDef {
         shard_bits,
         range_bits,
-        ..
     }) = column.auto_random
     else {
         return Ok(AutoRandom::default());
@@ -35,52 +27,6 @@ pub(crate) fn auto_random(column: &ColumnDef) -> Result<AutoRandom> {
     })
 }
 
-pub(crate) fn is_commented(column: &ColumnDef) -> bool {
-    column.auto_random.is_some_and(|def| def.is_commented)
-}
-
-fn without_comment(column: &ColumnDef, warnings: &mut Warnings) -> ColumnDef {
-    let mut column = column.clone();
-    if column.auto_random.take_if(|def| def.is_commented).is_some() {
-        warnings.warn(&Error::option_ignored("AUTO_RANDOM"));
-    }
-    column
-}
-
-/// Returns the statement without the AUTO_RANDOM attributes that are in comments.
-pub(crate) fn without_comments(create: &CreateTable, warnings: &mut Warnings) -> CreateTable {
-    CreateTable {
-        columns: Vec::from_iter(
-            create
-                .columns
-                .iter()
-                .map(|column| without_comment(column, warnings)),
-        ),
-        ..create.clone()
-    }
-}
-
-/// Returns the result of `without_comments` if the cluster's version does not allow the statement's comments.
-pub async fn for_cluster_version(
-    ctx: &mut SessionContext,
-    create: &CreateTable,
-) -> Result<Option<CreateTable>> {
-    if !create.columns.iter().any(is_commented) {
-        return Ok(None);
-    }
-    match ctx
-        .engine
-        .catalog
-        .require_version(SHARDED_IDS, "AUTO_RANDOM")
-        .await
-    {
-        Err(ilmenite_catalog::Error::UpgradePending { .. }) => {
-            Ok(Some(without_comments(create, &mut ctx.warnings)))
-        }
-        checked => Ok(checked.map(|()| None)?),
-    }
-}
-
 /// Returns the AUTO_RANDOM attribute of the column `name`, or zeros.
 pub(crate) fn existing_auto_random(table: Option<&TableInfo>, name: &str) -> AutoRandom {
     let has_it = |table: &&TableInfo| {
@@ -92,19 +38,6 @@ pub(crate) fn existing_auto_random(table: Option<&TableInfo>, name: &str) -> Aut
         .filter(has_it)
         .map(|table| table.auto_random)
         .unwrap_or_default()
-}
-
-/// Returns a column definition of ALTER TABLE as it takes effect. A comment counts only if the column has AUTO_RANDOM
-/// already, which `before` tells.
-pub(crate) fn for_alter<'c>(
-    column: &'c ColumnDef,
-    before: AutoRandom,
-    warnings: &mut Warnings,
-) -> Cow<'c, ColumnDef> {
-    match is_commented(column) && !before.is_set() {
-        true => Cow::Owned(without_comment(column, warnings)),
-        false => Cow::Borrowed(column),
-    }
 }
 
 /// Returns the action that must accompany the new definition of a column whose attribute was `before`.

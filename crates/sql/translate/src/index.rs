@@ -4,7 +4,9 @@ use ilmenite_alter::{IndexPart, IndexSpec};
 use ilmenite_catalog::{Name, VectorMetric};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::sql::{CastType, Expr};
-use ilmenite_parser::{ColumnDef, IndexDef, IndexKind, IndexPartDef, VectorDistance};
+use ilmenite_parser::{
+    ColumnDef, IndexDef, IndexKind, IndexPartDef, VectorDistance, split_time_zone, with_time_zone,
+};
 use ilmenite_types::{Charset, Collation};
 
 /// Returns the index implied by PRIMARY KEY or UNIQUE in a column definition, and its CLUSTERED or
@@ -61,7 +63,8 @@ fn with_collation(text: &str, expr: &Expr, collation: Collation, implied: Collat
 // The stored text names utf8mb4 if the cast has no character set.
 && Charset::by_name(charset.as_deref().unwrap_or("utf8mb4")) == Some(collation.charset()) && collation != implied
     {
-        return format!("({text} collate {})", collation.name());
+        let (text, zone) = split_time_zone(text);
+        return with_time_zone(&format!("({text} collate {})", collation.name()), zone);
     }
     text.to_owned()
 }

@@ -6,6 +6,7 @@
 mod alter;
 mod column;
 mod create;
+mod expression_zones;
 mod foreign_key;
 mod fulltext;
 mod generated_key;
@@ -36,10 +37,10 @@ use index::index_spec;
 
 pub use create::create_table;
 pub use fulltext::{apply_settings, read_stopword_table, settings_in};
-pub use id_sharding::{for_cluster_version, pre_split_bits};
+pub use id_sharding::pre_split_bits;
 pub use partition::check_partitions_named;
 pub use rounding::preceding_conversion;
-pub use row_order::preceding_sort;
+pub use row_order::{preceding_rebuild, preceding_sort};
 pub use session_settings::SessionSettings;
 
 /// The session settings and schema that DDL translation depends on.
@@ -55,6 +56,10 @@ pub struct TranslateContext<'a> {
     pub dates: DateFlags,
     pub now: jiff::Timestamp,
     pub time_zone: &'a TimeZone,
+    /// The zone of new table expressions, or `None` if both the session and the server use UTC.
+    pub expression_zone: Option<&'a str>,
+    /// Whether the statement comes from a replication source, which a replica must follow.
+    pub is_replicating: bool,
     /// The value of `tidb_enable_clustered_index`: ON, OFF or INT_ONLY.
     pub clustered_index: &'a str,
     pub require_primary_key: bool,
@@ -237,6 +242,11 @@ pub fn translate(ddl: &Ddl, ctx: &TranslateContext<'_>, warnings: &mut Warnings)
         }
     };
     rounding::align_defined_columns(ctx.view, &mut statement);
+    if let DdlStatement::AlterTable { table, .. } = &statement
+        && let Some(before) = ctx.table(table)
+    {
+        expression_zones::assign_in_alter(&mut statement, before, ctx.expression_zone, ctx.is_replicating)?;
+    }
     Ok(statement)
 }
 
@@ -286,7 +296,7 @@ fn check_online(online: &OnlineOptions, metadata_only: bool, warnings: &mut Warn
 }
 
 /// Storage engines of other MySQL-compatible servers. A table that names one is created as an ordinary table,
-/// with a warning.
+/// with a warning. BLACKHOLE counts as unknown, because an ordinary table would keep the rows.
 const OTHER_ENGINES: &[&str] = &[
     "MyISAM",
     "Aria",
@@ -294,7 +304,6 @@ const OTHER_ENGINES: &[&str] = &[
     "HEAP",
     "CSV",
     "ARCHIVE",
-    "BLACKHOLE",
     "MERGE",
     "MRG_MyISAM",
     "ROCKSDB",

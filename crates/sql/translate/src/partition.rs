@@ -3,7 +3,7 @@
 
 use ilmenite_alter::PartitionChange as NewPartitions;
 use ilmenite_catalog::{
-    ColumnInfo, Name, PartitionDefinition, PartitionInfo, PartitionKind, TableInfo, TableRef,
+    ColumnInfo, MysqlPlacement, Name, PartitionDefinition, PartitionInfo, PartitionKind, TableInfo, TableRef,
 };
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{EvalContext, StatementFacts};
@@ -67,6 +67,10 @@ pub(crate) fn partition_info(
         num: definitions.len() as u64,
         definitions,
         exchanged: false,
+        placement: matches!(kind, PartitionKind::Hash | PartitionKind::Key).then_some(MysqlPlacement {
+            is_linear: by.is_linear,
+            is_algorithm_1: by.is_algorithm_1,
+        }),
         compiled: Default::default(),
         unknown: Default::default(),
     })

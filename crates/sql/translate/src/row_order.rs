@@ -1,12 +1,12 @@
 //! Decides whether ALTER TABLE … ORDER BY sorts the rows. As in InnoDB, it does so only if no key determines
-//! their order.
+//! their order. Also plans the jobs that give the rows new keys before a statement runs.
 
 use ilmenite_alter::schema::begin_alter;
-use ilmenite_alter::{AlterAction as Action, DdlStatement, JobRequest, JobSettings};
+use ilmenite_alter::{AlterAction as Action, DdlStatement, JobRequest, JobSettings, TableName};
 use ilmenite_auth::quote::identifier;
-use ilmenite_catalog::{IndexColumn, Name, TableInfo};
+use ilmenite_catalog::{IndexColumn, Name, SchemaView, TableInfo};
 use ilmenite_error::{Error, Result};
-use ilmenite_parser::{AlterAction, OnlineOptions};
+use ilmenite_parser::AlterAction;
 use ilmenite_session::Warnings;
 use ilmenite_types::FieldFlags;
 
@@ -15,7 +15,6 @@ use ilmenite_types::FieldFlags;
 pub(crate) fn row_order(
     table: Option<&TableInfo>,
     (clauses, actions): (&[AlterAction], &[Action]),
-    online: &OnlineOptions,
     warnings: &mut Warnings,
 ) -> Result<Option<Action>> {
     let Some(AlterAction::OrderBy(columns)) = clauses
@@ -24,13 +23,6 @@ pub(crate) fn row_order(
     else {
         return Ok(None);
     };
-    // MySQL rejects this combination, but released versions accept it.
-    if online.algorithm.as_deref() == Some("INSTANT") {
-        warnings.warn(&Error::unknown(
-            "ORDER BY ignored because sorting rewrites the table; omit ALGORITHM=INSTANT to sort the rows",
-        ));
-        return Ok(None);
-    }
     let order = columns
         .iter()
         .map(|(name, descending)| (Name::new(name), *descending));
@@ -81,12 +73,33 @@ pub fn preceding_sort(request: &JobRequest) -> Option<JobRequest> {
             .iter()
             .map(|(name, descending)| identifier(&name.original) + if *descending { " DESC" } else { "" }),
     );
-    Some(JobRequest {
+    let clause = format!("ORDER BY {}", columns.join(", "));
+    Some(preceding_job(
+        request,
+        table,
+        &clause,
+        Action::OrderRows(order.clone()),
+    ))
+}
+
+/// Returns the job that must rebuild the table before `request` runs, if `request` combines FORCE or ENGINE with other
+/// clauses. Only a job of its own can give the rows new keys.
+pub fn preceding_rebuild(schema: &SchemaView, request: &JobRequest) -> Option<JobRequest> {
+    let DdlStatement::AlterTable { table, actions } = &request.statement else {
+        return None;
+    };
+    let (database, name) = (&table.schema.original, &table.table.original);
+    let is_combined = actions.len() > 1 && actions.contains(&Action::REBUILD);
+    (is_combined && schema.table(database, name)?.may_have_expired_keys())
+        .then(|| preceding_job(request, table, "FORCE", Action::REBUILD))
+}
+
+fn preceding_job(request: &JobRequest, table: &TableName, clause: &str, action: Action) -> JobRequest {
+    JobRequest {
         query: format!(
-            "ALTER TABLE {}.{} ORDER BY {}",
+            "ALTER TABLE {}.{} {clause}",
             identifier(&table.schema.original),
-            identifier(&table.table.original),
-            columns.join(", ")
+            identifier(&table.table.original)
         ),
         settings: JobSettings {
             postpones: false,
@@ -95,9 +108,9 @@ pub fn preceding_sort(request: &JobRequest) -> Option<JobRequest> {
         },
         statement: DdlStatement::AlterTable {
             table: table.clone(),
-            actions: vec![Action::OrderRows(order.clone())],
+            actions: vec![action],
         },
-    })
+    }
 }
 
 /// Returns whether the table has a primary key, or a unique key that InnoDB would use as one.

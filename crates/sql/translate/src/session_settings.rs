@@ -7,7 +7,7 @@ use ilmenite_expr::SqlMode;
 use ilmenite_parser::{Ddl, LexMode, Statement, parse_single};
 use ilmenite_session::SessionContext;
 use ilmenite_session::temporary_tables::TemporaryTables;
-use ilmenite_types::{Charset, Collation, DateFlags};
+use ilmenite_types::{Charset, Collation, DateFlags, is_utc, portable_zone_name, time_zone};
 use ilmenite_vars::Scope;
 use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
@@ -28,6 +28,22 @@ pub struct SessionSettings {
     clustered_index: String,
     require_primary_key: bool,
     generate_primary_key: bool,
+    #[serde(default)]
+    expression_zone: Option<String>,
+    #[serde(default)]
+    is_replicating: bool,
+}
+
+/// Returns the zone of new table expressions, or `None` if both the session and the server use UTC.
+fn expression_zone(ctx: &SessionContext) -> Result<Option<String>> {
+    let name = ctx.variable("time_zone", Scope::Global)?;
+    let server = time_zone(&name).ok_or_else(|| Error::unknown_time_zone(&name))?;
+    // A dump switches to UTC only to load its TIMESTAMP values. The application uses the server's zone.
+    let zone = match ctx.vars.sql_mode.loads_dump() && !ctx.is_replicating && !ctx.is_migrating {
+        true => &server,
+        false => &ctx.vars.time_zone,
+    };
+    Ok((!is_utc(zone) || !is_utc(&server)).then(|| portable_zone_name(zone)))
 }
 
 /// Returns which zero and invalid dates `sql_mode` allows in column defaults.
@@ -59,6 +75,8 @@ impl SessionSettings {
                 .to_string(),
             require_primary_key: ctx.vars.sql_require_primary_key,
             generate_primary_key: &*ctx.variable("sql_generate_invisible_primary_key", Scope::Any)? == "ON",
+            expression_zone: expression_zone(ctx)?,
+            is_replicating: ctx.is_replicating,
         })
     }
 
@@ -80,6 +98,8 @@ impl SessionSettings {
             dates: date_flags(mode),
             now: jiff::Timestamp::from_microsecond(self.now_micros).map_err(|e| Error::bug(e.to_string()))?,
             time_zone,
+            expression_zone: self.expression_zone.as_deref(),
+            is_replicating: self.is_replicating,
             clustered_index: &self.clustered_index,
             require_primary_key: self.require_primary_key,
             generate_primary_key: self.generate_primary_key,

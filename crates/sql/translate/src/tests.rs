@@ -18,6 +18,8 @@ fn run(text: &str) -> Result<(DdlStatement, Warnings)> {
         dates: DateFlags::STRICT,
         now: jiff::Timestamp::UNIX_EPOCH,
         time_zone: &TimeZone::UTC,
+        expression_zone: None,
+        is_replicating: false,
         clustered_index: "ON",
         require_primary_key: false,
         generate_primary_key: false,

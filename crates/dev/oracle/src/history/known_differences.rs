@@ -28,11 +28,6 @@ pub(super) async fn different_outcome(
             Some("MySQL takes a VARCHAR as a number without a warning if exactly two bytes follow the number")
         }
         (Outcome::Error { .. }, _) => None,
-        (_, Outcome::Error { code: 3819, .. }) if sql.starts_with("ALTER") && sql.contains(" CHECK (") => {
-            reference.run("SET sql_mode = ''").await;
-            succeeded(&reference.run(sql).await)
-                .then_some("MySQL counts a warning as a violation when it validates a CHECK in strict mode")
-        }
         (_, Outcome::Error { code: 1101, .. }) if sql.contains("SET DEFAULT NULL") => {
             Some("MySQL refuses SET DEFAULT NULL for a TEXT column, whose default is NULL anyway")
         }

@@ -28,6 +28,12 @@ pub fn time_zone(text: &str) -> Option<TimeZone> {
     parse_spelled_out(text).or_else(|| TimeZone::get(text).ok())
 }
 
+/// Returns whether the zone has had the offset 0 at all times since the Unix epoch.
+pub fn is_utc(zone: &TimeZone) -> bool {
+    let epoch = Timestamp::UNIX_EPOCH;
+    zone.to_offset(epoch).is_zero() && zone.following(epoch).next().is_none()
+}
+
 /// Parses a `+HH:MM` offset between -13:59 and +14:00 into seconds.
 pub fn offset_seconds(text: &str) -> Option<i32> {
     let (sign, rest) = match text.as_bytes().first()? {

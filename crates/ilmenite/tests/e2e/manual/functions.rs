@@ -52,12 +52,6 @@ const EXAMPLES: &[(&str, &str)] = &[
     ),
 ];
 
-/// Returns the names of all functions.
-pub(crate) fn names() -> impl Iterator<Item = &'static str> {
-    let registered = function_names().map(|(_, name)| name);
-    registered.chain(EXAMPLES.iter().map(|(name, _)| *name))
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn functions_page_matches_the_registry() {
     let mut categories: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();

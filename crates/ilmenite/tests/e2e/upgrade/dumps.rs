@@ -65,7 +65,8 @@ async fn dump_generated_tables(server: &Server, databases: &[&str]) -> (Vec<Stri
 }
 
 async fn check(archive: &str, databases: &[&str]) {
-    let mut old = Server::stopped(None, &[]);
+    // The data directories of the fixtures ship their log.
+    let mut old = Server::stopped(None, &["--ship=off"]);
     unpack(archive, old.dir());
     old.run_in_own_dir();
     old.restart().await;
@@ -108,4 +109,5 @@ async fn a_dump_of_each_released_fixture_loads() {
     check("released-522e1820.tar.zst", &["shop"]).await;
     check("released-4ed2b29b.tar.zst", &["shop", "library"]).await;
     check("released-9d3efb69.tar.zst", &["shop", "library", "atlas"]).await;
+    check("released-a864b524.tar.zst", &["shop", "library", "atlas"]).await;
 }

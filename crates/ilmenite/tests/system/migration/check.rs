@@ -18,7 +18,7 @@ async fn check_reports_objects_that_would_fail_or_differ_after_the_cut_over() {
             "CREATE TABLE audit.trail (id INT)",
             "CREATE DATABASE shop",
             "USE shop",
-            "CREATE TABLE t (id INT PRIMARY KEY) PARTITION BY LINEAR HASH (id) PARTITIONS 5",
+            "CREATE TABLE t (id INT PRIMARY KEY) PARTITION BY LINEAR KEY (id) PARTITIONS 5",
             "CREATE TABLE notes (id INT PRIMARY KEY, body TEXT, FULLTEXT (body)) ENGINE = MyISAM",
             "CREATE TRIGGER audited AFTER INSERT ON t FOR EACH ROW INSERT audit.trail VALUES (NEW.id)",
             "CREATE VIEW parsed AS SELECT id, STATEMENT_DIGEST(body) AS a FROM notes WITH CHECK OPTION",

@@ -95,8 +95,8 @@ pub fn today(ctx: &StatementFacts) -> Result<Time> {
     )?)
 }
 
-/// Converts a datetime with an explicit UTC offset to the session time zone.
-fn from_offset(time: Time, offset_seconds: Option<i32>, ctx: &StatementFacts) -> Result<Time> {
+/// Converts a datetime with an explicit UTC offset to the context's time zone.
+fn from_offset(time: Time, offset_seconds: Option<i32>, ctx: &EvalContext) -> Result<Time> {
     let Some(seconds) = offset_seconds else {
         return Ok(time);
     };

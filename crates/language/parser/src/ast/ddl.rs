@@ -140,6 +140,9 @@ pub struct CreateTable {
 pub struct PartitionBy {
     pub method: PartitionMethod,
     pub of: PartitionKeyDef,
+    pub is_linear: bool,
+    /// Whether KEY has `ALGORITHM = 1`.
+    pub is_algorithm_1: bool,
     /// The count from `PARTITIONS n`.
     pub count: Option<u64>,
     pub partitions: Vec<PartitionDef>,
@@ -509,8 +512,6 @@ pub enum AlterAction {
 pub struct AutoRandomDef {
     pub shard_bits: u8,
     pub range_bits: u8,
-    /// Whether the attribute is in an executable comment, which earlier releases skipped.
-    pub is_commented: bool,
 }
 
 impl ColumnDef {

@@ -37,16 +37,6 @@ pub(super) const FEATURES: &[Feature] = &[
     ),
     ignored(
         Clause,
-        "LINEAR",
-        "CREATE TABLE x (a INT) PARTITION BY LINEAR HASH (a) PARTITIONS 4",
-    ),
-    ignored(
-        Clause,
-        "KEY ALGORITHM",
-        "CREATE TABLE x (a INT) PARTITION BY KEY ALGORITHM = 2 (a)",
-    ),
-    ignored(
-        Clause,
         "options of partitions",
         "CREATE TABLE x (a INT) PARTITION BY HASH (a) (PARTITION p MAX_ROWS = 1)",
     ),
@@ -94,7 +84,7 @@ pub(super) const FEATURES: &[Feature] = &[
     ignored(TableOption, "TABLE_CHECKSUM", "TABLE_CHECKSUM = 1"),
     ignored(TableOption, "TABLESPACE", "TABLESPACE s"),
     ignored(TableOption, "TRANSACTIONAL", "TRANSACTIONAL = 1"),
-    ignored(TableOption, "TTL", "TTL = a + INTERVAL 3 MONTH"),
+    refused(TableOption, "TTL", "TTL = a + INTERVAL 3 MONTH"),
     ignored(TableOption, "TTL_ENABLE", "TTL_ENABLE = 'ON'"),
     ignored(TableOption, "TTL_JOB_INTERVAL", "TTL_JOB_INTERVAL = '1h'"),
     // Column options.
@@ -114,6 +104,11 @@ pub(super) const FEATURES: &[Feature] = &[
         ColumnOption,
         "GENERATED ALWAYS AS",
         "CREATE TABLE x (a INT, b INT GENERATED ALWAYS AS (a + 1))",
+    ),
+    done(
+        ColumnOption,
+        "USING TIME ZONE",
+        "CREATE TABLE x (a TIMESTAMP, b DATE AS (DATE(a) USING TIME ZONE '+09:00'))",
     ),
     done(
         ColumnOption,

@@ -14,6 +14,7 @@ const FEATURES: &[&[u8]] = &[
     b"ttl",
     b"partial_index",
     b"global_index",
+    b"time_zone",
 ];
 /// An upper bound on the length of a feature name, including its brackets.
 const FEATURE_BYTES_MAX: usize = 64;

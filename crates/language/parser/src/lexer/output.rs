@@ -28,12 +28,6 @@ impl<'t> Lexed<'t> {
         &self.hints[first(tokens.start)..first(tokens.end)]
     }
 
-    /// Returns whether the token at `offset` is inside an executed comment.
-    pub(crate) fn is_in_comment(&self, text: &[u8], offset: usize) -> bool {
-        let last = self.markers_in(&(0..offset)).last();
-        last.is_some_and(|marker| !text[marker.clone()].ends_with(b"*/"))
-    }
-
     fn markers_in(&self, range: &Range<usize>) -> &[Range<usize>] {
         let rest = &self.markers[self.markers.partition_point(|marker| marker.start < range.start)..];
         &rest[..rest.partition_point(|marker| marker.end <= range.end)]

@@ -246,9 +246,9 @@ fn check_clauses(table: &ObjectName, definition: &str, findings: &mut Findings) 
             .windows(2)
             .any(|pair| pair[0].is(first) && pair[1].is(second))
     };
-    if has("BY", "LINEAR") || has("BY", "KEY") {
-        let message = "KEY and LINEAR partitioning place rows in other partitions here, so statements that name a \
-                       partition affect other rows";
+    if has("BY", "KEY") || has("LINEAR", "KEY") {
+        let message = "KEY partitioning can place some strings in other partitions here, so statements that name a \
+                       partition may affect other rows";
         findings.add(Severity::Warning, table, message);
     }
     if has("FULLTEXT", "KEY") && !has("=", "InnoDB") {

@@ -5,7 +5,7 @@ use ilmenite_error::Result;
 use ilmenite_parser::{
     AlterAction, CharsetOptions, CheckDef, ColumnDef, ColumnPosition, CreateTable, Ddl, ForeignKeyDef,
     IndexDef, IndexKind, PartitionChange, TableName, TypeName, expression_text, literal_value,
-    parse_expression, sql,
+    parse_expression, split_time_zone, sql, with_time_zone,
 };
 use ilmenite_types::{Datum, TypeCode};
 
@@ -307,7 +307,8 @@ fn rename_in_checks(actions: &mut Vec<AlterAction>, table: &TableInfo) -> Result
             .iter()
             .any(|column| new_name(&column.original).is_some())
         {
-            let mut condition = parse_expression(&check.condition)?;
+            let (condition, zone) = split_time_zone(&check.condition);
+            let mut condition = parse_expression(condition)?;
             sql::walk_expressions_mut(&mut condition, &mut |expr| {
                 if let sql::Expr::Column(column) = expr
                     && let Some((_, to)) = new_name(&column.name)
@@ -323,7 +324,7 @@ fn rename_in_checks(actions: &mut Vec<AlterAction>, table: &TableInfo) -> Result
             replacements.push(AlterAction::DropCheck { name: name.clone() });
             replacements.push(AlterAction::AddCheck(CheckDef {
                 name: column.clone().or(Some(name)),
-                condition: expression_text(&condition),
+                condition: with_time_zone(&expression_text(&condition), zone),
                 enforced: check.enforced,
                 column,
             }));
@@ -394,14 +395,24 @@ fn check_placement(change: &PartitionChange, table: &TableInfo, settings: &Sourc
         PartitionChange::Truncate(names) => !names.is_empty(),
         change => matches!(change, PartitionChange::Exchange { .. }),
     };
-    let is_placed_differently = match table.partition.as_ref().map(|partition| partition.kind) {
-        Some(PartitionKind::Key) => settings.flavor != Flavor::Ilmenite,
-        Some(PartitionKind::Hash) => table.options.iter().any(|(name, _)| name == LINEAR_OPTION),
-        _ => false,
-    };
+    let is_placed_differently = table
+        .partition
+        .as_ref()
+        .is_some_and(|partition| match partition.kind {
+            PartitionKind::Key => settings.flavor != Flavor::Ilmenite,
+            // A table from before cluster version 8 ignores LINEAR, and places NULL like 0.
+            PartitionKind::Hash if partition.placement.is_none() => {
+                let may_be_null = table.columns.iter().any(|column| {
+                    !column.field_type.is_not_null()
+                        && partition.expression.contains(&format!("`{}`", column.name))
+                });
+                may_be_null || table.options.iter().any(|(name, _)| name == LINEAR_OPTION)
+            }
+            _ => false,
+        });
     match selects_rows && is_placed_differently {
         true => Err(cannot_follow(format!(
-            "Table '{}' is partitioned by KEY or LINEAR HASH, which place rows in other partitions here than on the source. Copy the table again",
+            "Table '{}' has KEY or HASH partitions, which can hold other rows here than on the source. Copy the table again",
             table.name
         ))),
         false => Ok(()),

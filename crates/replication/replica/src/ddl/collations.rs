@@ -2,7 +2,8 @@
 
 use ilmenite_error::Result;
 use ilmenite_parser::{
-    AlterAction, ColumnDef, Ddl, IndexDef, IndexPartDef, expression_text, parse_expression, sql,
+    AlterAction, ColumnDef, Ddl, IndexDef, IndexPartDef, expression_text, parse_expression, split_time_zone,
+    sql, with_time_zone,
 };
 use ilmenite_types::Collation;
 
@@ -89,7 +90,7 @@ impl CollationSubstitution {
         for part in &mut index.parts {
             if let IndexPartDef::Expression { text, expr, .. } = part {
                 self.expression(expr);
-                *text = expression_text(expr);
+                *text = with_time_zone(&expression_text(expr), split_time_zone(text).1);
             }
         }
     }
@@ -97,9 +98,10 @@ impl CollationSubstitution {
     /// Changes an expression that the tree holds in the catalog's form.
     fn stored_expression(&mut self, text: &mut String) -> Result<()> {
         if text.to_ascii_lowercase().contains("collate") {
-            let mut expr = parse_expression(text)?;
+            let (expression, zone) = split_time_zone(text);
+            let mut expr = parse_expression(expression)?;
             self.expression(&mut expr);
-            *text = expression_text(&expr);
+            *text = with_time_zone(&expression_text(&expr), zone);
         }
         Ok(())
     }

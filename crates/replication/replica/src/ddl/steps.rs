@@ -14,7 +14,8 @@ use super::text::SourceText;
 use crate::Filter;
 use crate::statement::Statement;
 
-/// The hidden table option that records that the source places the rows by LINEAR HASH, which we do not.
+/// The hidden table option that records that the source places the rows by LINEAR HASH, which a table from before
+/// cluster version 8 does not.
 pub(super) const LINEAR_OPTION: &str = "PARTITION_LINEAR";
 
 /// The hidden table option that records the source's engine, unless it is InnoDB.

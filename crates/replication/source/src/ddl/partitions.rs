@@ -1,8 +1,8 @@
 //! Logs partition operations.
 //!
 //! An operation that removes rows is logged as a statement only if MySQL is certain to have the same rows in
-//! the partition. That holds for RANGE and LIST, but not for KEY, whose hash function differs, nor for HASH,
-//! which may be LINEAR on the replica. The other cases are logged as row changes.
+//! the partition. That holds for RANGE and LIST, but not for HASH and KEY, whose placement differs in tables
+//! from before cluster version 8. The other cases are logged as row changes.
 //!
 //! EXCHANGE PARTITION is always logged as row changes. MySQL rejects it if a column has been added or dropped
 //! since the replica last rebuilt either table, and that history is unknown here.

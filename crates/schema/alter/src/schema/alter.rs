@@ -330,7 +330,8 @@ pub fn rollback_step(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<Option
     abandon_retention(table);
     table.remove_pending_partitions();
     let indexes: Vec<IndexId> = subjobs.iter().filter_map(SubJob::added_index).collect();
-    let columns: Vec<ColumnId> = subjobs.iter().filter_map(SubJob::added_column).collect();
+    let mut columns: Vec<ColumnId> = subjobs.iter().filter_map(SubJob::added_column).collect();
+    columns.extend(table.new_row_ids().map(|column| column.id));
     let reached = advance_removal(table, &indexes, &columns)?;
     // Keep the pending names of renamed columns until the rollback ends, because the expressions that the job
     // added refer to the columns by those names until the expressions are removed.

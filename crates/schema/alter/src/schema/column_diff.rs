@@ -91,7 +91,7 @@ pub(super) fn compare<'t>(before: &TableInfo, after: &'t TableInfo) -> Result<Ta
 }
 
 /// Returns whether a virtual column's own new type can make its value too large for the column.
-/// As in MySQL, a new expression alone is validated only on request.
+/// A new expression alone is validated on request, which a strict SQL mode makes.
 fn may_become_invalid(old: &ColumnInfo, new: &ColumnInfo) -> bool {
     let (old_type, new_type) = (&old.field_type, &new.field_type);
     let has_new_expression = old.generated.expression != new.generated.expression;

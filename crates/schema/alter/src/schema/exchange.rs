@@ -3,9 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ilmenite_catalog::{
-    ColumnInfo, GeneratedColumnInfo, IndexInfo, Name, RowNumbering, SchemaState, TableId, TableInfo,
-};
+use ilmenite_catalog::{ColumnInfo, GeneratedColumnInfo, IndexInfo, Name, TableId, TableInfo};
 use ilmenite_error::Error;
 use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
 
@@ -125,20 +123,7 @@ pub fn begin_row_ids(table: &mut TableInfo, source: TableId, target: &TableInfo)
     if target.has_clustered_key() || has_same_ids {
         return;
     }
-    table.max_col_id += 1;
-    table.columns.push(ColumnInfo {
-        id: table.max_col_id,
-        offset: table.columns.len(),
-        state: SchemaState::WriteOnly,
-        // A user's column name cannot end with a space.
-        ..ColumnInfo::new("row id ", FieldType::new(TypeCode::LongLong))
-    });
-    table.row_numbering = Some(RowNumbering {
-        column: table.max_col_id,
-        first: 1,
-        partition: Some(source),
-        writers_allocate: false,
-    });
+    table.begin_new_row_ids(Some(source));
 }
 
 /// Removes the temporary state of an exchange from one of its tables, when it is published or rolled back.

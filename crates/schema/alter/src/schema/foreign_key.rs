@@ -10,9 +10,9 @@ use ilmenite_types::TypeCode;
 
 use super::check_name;
 use super::column_diff::keeps_values;
+use crate::JobId;
 use crate::error::{DdlError, Result};
 use crate::statement::{AlterAction, ForeignKeySpec, IndexPart, IndexSpec};
-use crate::{JobId, JobWarning};
 
 /// Returns whether the index starts with `columns`, so that it can support a foreign key on them.
 fn starts_with_columns(key: &IndexSpec, columns: &[Name]) -> bool {
@@ -439,15 +439,13 @@ fn have_same_key_encoding(a: &ColumnInfo, b: &ColumnInfo) -> bool {
         && (a.tp != TypeCode::NewDecimal || a.decimal_shape() == b.decimal_shape())
 }
 
-/// Returns a warning for each new CHECK constraint on a column that a referential action sets. MySQL refuses
-/// such a pair because its cascades skip the constraint, whereas ours enforce it.
-pub fn referential_action_warnings(before: &TableInfo, after: &TableInfo) -> Vec<JobWarning> {
+/// Rejects a CHECK constraint on a column that a referential action sets, unless the table had both `before`.
+pub fn check_referential_actions(before: &TableInfo, after: &TableInfo) -> Result<()> {
     use ReferentialAction::{Cascade, SetDefault, SetNull};
     let sets_columns = |key: &&ForeignKey| {
         matches!(key.on_delete, SetNull | SetDefault)
             || matches!(key.on_update, Cascade | SetNull | SetDefault)
     };
-    let mut warnings = Vec::new();
     for key in after.foreign_keys.own.iter().filter(sets_columns) {
         let is_old_key = before.foreign_keys.by_id(key.id).is_some();
         for check in &after.checks.list {
@@ -456,10 +454,9 @@ pub fn referential_action_warnings(before: &TableInfo, after: &TableInfo) -> Vec
             }
             let is_read = |name: &&Name| check.columns.iter().any(|read| read.lower == name.lower);
             if let Some(column) = key.columns.iter().find(is_read) {
-                let warning = Error::check_on_foreign_key_action(column, &check.name, &key.name);
-                warnings.push(JobWarning::from_error(&warning));
+                return Err(Error::check_on_foreign_key_action(column, &check.name, &key.name).into());
             }
         }
     }
-    warnings
+    Ok(())
 }

@@ -3,21 +3,23 @@
 //! The job first builds its columns and indexes in the old layout, like any other ALTER TABLE. It then copies
 //! the rows to the finished definition, which has a new table id and new partitions. A statement needs the
 //! copy if it has PARTITION BY, REMOVE PARTITIONING or ORDER BY, if it clusters the primary key, or if it
-//! changes a partitioned table's partitioning columns or clustered key.
+//! changes a partitioned table's partitioning columns or clustered key. So does a rebuild that replaces the row ids.
 
 use std::collections::BTreeSet;
 
-use ilmenite_catalog::{ColumnInfo, Name, RepartitionTarget, SchemaState, TableInfo, TargetLayout};
+use ilmenite_catalog::{
+    ColumnInfo, Name, PartitionKind, RepartitionTarget, SchemaState, TableInfo, TargetLayout,
+};
 use ilmenite_error::Error;
 use ilmenite_table::Partitioner;
 
 use super::alter::apply_all;
 use super::index::{GLOBAL_AND_CLUSTERED, global_index_info};
-use super::leaves_clustered_key;
 use super::partition::{name_key_columns, with_all_partitions_new};
 use super::resolve::ResolvedIds;
-use super::row_keys::{cluster_primary_key, clustering_subjob, clusters_key};
+use super::row_keys::{cluster_primary_key, clustering_subjob, clusters_key, reset_row_keys};
 use super::subjob::SubJob;
+use super::{leaves_clustered_key, remove_column};
 use crate::error::{DdlError, Result};
 use crate::statement::{AlterAction, NewPartitioning};
 
@@ -43,8 +45,8 @@ pub(super) fn sort_columns(subjobs: &[SubJob]) -> &[(Name, bool)] {
     order.unwrap_or_default()
 }
 
-/// Returns the public columns that the table has after `actions`, for which a PARTITION BY is written.
-pub fn altered_columns(table: &TableInfo, actions: &[AlterAction]) -> Result<Vec<ColumnInfo>> {
+/// Returns the columns, indexes and constraints that the table has after `actions`, whatever its partitioning will be.
+pub fn altered_table(table: &TableInfo, actions: &[AlterAction]) -> Result<TableInfo> {
     // Any partitioning will do, because it only permits GLOBAL indexes and frees the old partitioning
     // columns.
     let partitioning = AlterAction::Repartition(NewPartitioning {
@@ -56,7 +58,7 @@ pub fn altered_columns(table: &TableInfo, actions: &[AlterAction]) -> Result<Vec
     let mut actions = Vec::from_iter(actions.iter().filter(changes_columns).cloned());
     actions.extend(table.partition.is_some().then_some(partitioning));
     let (_, after) = apply_all(&mut table.clone().without_pending_changes(), &actions, 0)?;
-    Ok(after.public_columns().cloned().collect())
+    Ok(after)
 }
 
 /// Gives `preview` the partitioning that `actions` request, so that the other clauses are checked against it.
@@ -113,14 +115,21 @@ fn moves_rows(
     let Some(old) = &table.partition else {
         return Ok(false);
     };
-    let mut moves = false;
+    let (mut moves, mut new_offsets) = (false, Vec::new());
     for column in partitioning_columns(&table.clone())? {
-        if let Some(new) = after.column_by_id(column.id)
-            && differing.contains(&new.name.lower)
-        {
+        let Some(new) = after.column_by_id(column.id) else {
+            continue;
+        };
+        if differing.contains(&new.name.lower) {
             ilmenite_table::check_retyped_column(old, &column.field_type, new)?;
             moves = true;
         }
+        // MySQL's hash also depends on the size and the order of the columns.
+        new_offsets.push(new.offset);
+        moves |= old.kind == PartitionKind::Key
+            && old.placement.is_some()
+            && !(ilmenite_table::hashes_alike(&column.field_type, &new.field_type)
+                && new_offsets.is_sorted());
     }
     let adds_key = |subjob: &SubJob| matches!(&subjob.action, AlterAction::AddIndex(spec) if spec.primary && !spec.global);
     if let Some(new) = after
@@ -153,6 +162,7 @@ pub(super) fn plan_partitions(
         Some(new) => new.indexes.clone(),
         None => {
             let changes_keys = leaves_key
+                || table.new_row_ids().is_some()
                 || !sort_columns(subjobs).is_empty()
                 || (clusters_key(subjobs) && !after.has_clustered_key());
             if !(moves_rows(table, after, subjobs, differing)? || (table.partition.is_some() && changes_keys))
@@ -220,6 +230,12 @@ fn set_index_scopes(table: &mut TableInfo, scopes: &[(Name, bool)]) -> Result<()
 /// Gives a finished definition the partitions and row keys of the job's copy, and returns whether the job
 /// needs a copy. New partitions have id 0.
 pub fn apply_new_layout(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<bool> {
+    let row_ids = table.new_row_ids().map(|column| column.id);
+    if row_ids.is_some() {
+        remove_column(table, row_ids)?;
+        reset_row_keys(table);
+        table.indexes.iter_mut().for_each(|index| index.value_version = 1);
+    }
     let partitioning = planned_partitioning(subjobs);
     if let Some(new) = partitioning {
         table.partition.clone_from(&new.partition);
@@ -231,7 +247,7 @@ pub fn apply_new_layout(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<boo
         // The sort keys become opaque row ids, like the keys of a dropped clustered index.
         (table.common_handle_version, table.keyed_row_ids) = (1, true);
     }
-    Ok(partitioning.is_some() || clusters || sorts)
+    Ok(partitioning.is_some() || clusters || sorts || row_ids.is_some())
 }
 
 /// Describes the copy of all rows of `table` to `target`, its finished definition with new ids.

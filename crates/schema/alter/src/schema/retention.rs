@@ -85,12 +85,21 @@ pub(super) fn discard_retained(table: &mut TableInfo, actions: &[AlterAction]) {
 /// Releases the columns whose undo window had ended when a job was submitted, at `submitted_ms`, and starts
 /// the job's rebuild if it has one to do. An undo that is queued after the job cannot need those columns,
 /// because it was submitted later.
-pub fn begin_rebuild(table: &mut TableInfo, actions: &[AlterAction], submitted_ms: u64) {
+///
+/// If `may_rekey` is set, a job that does nothing else also copies the rows to new row ids when their keys may hold
+/// expired values.
+pub fn begin_rebuild(table: &mut TableInfo, actions: &[AlterAction], submitted_ms: u64, may_rekey: bool) {
     table
         .kept_columns
         .retain(|retained| retained.until_ms > submitted_ms);
     if actions.contains(&AlterAction::REBUILD) && table.needs_rebuild(submitted_ms) {
-        table.lineage.erasing_columns = Some(table.expired_column_count());
+        let rekeys = may_rekey && actions.len() == 1 && table.may_have_expired_keys();
+        // The column for the row ids expires too, and needs no further rebuild.
+        table.lineage.erasing_columns = Some(table.expired_column_count() + u64::from(rekeys));
+        if rekeys {
+            table.retained_indexes.clear();
+            table.begin_new_row_ids(None);
+        }
     }
 }
 

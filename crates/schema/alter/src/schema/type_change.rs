@@ -126,6 +126,9 @@ pub(super) fn end_type_changes(table: &mut TableInfo) {
     // type change. The public originals stay.
     let is_copy = |check: &CheckInfo| check.state != SchemaState::Public && names.contains(&check.name.lower);
     table.checks.list.retain(|check| !is_copy(check));
+    for check in &mut table.checks.list {
+        check.validates_strictly = false;
+    }
 }
 
 /// Adds a write-only copy of each enforced CHECK constraint that reads a changed column, so that the

@@ -153,6 +153,7 @@ pub(crate) fn add_check(name: &str, condition: &str) -> AlterAction {
         columns: Vec::new(),
         enforced: true,
         in_column: false,
+        validates_strictly: false,
         condition: condition.into(),
         state: SchemaState::None,
     })

@@ -21,6 +21,9 @@ pub struct CheckInfo {
     #[serde(rename = "expr_string", deserialize_with = "super::stored_text::expression")]
     pub condition: String,
     pub state: SchemaState,
+    /// Whether the job that validates the constraint rejects a row for which the condition raises a warning.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub validates_strictly: bool,
 }
 
 impl CheckInfo {

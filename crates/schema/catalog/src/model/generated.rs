@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ilmenite_types::Collation;
+use ilmenite_types::{Collation, FieldType};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{ColumnInfo, SchemaState, TableInfo};
@@ -93,6 +93,17 @@ impl TableInfo {
         !self.checks.list.is_empty()
             || self.columns.iter().any(ColumnInfo::is_generated)
             || self.indexes.iter().any(|index| !index.condition.is_empty())
+    }
+
+    /// Returns the texts of those expressions, each with the type of its column if it has one.
+    pub fn row_expressions(&self) -> impl Iterator<Item = (&str, Option<&FieldType>)> {
+        let columns = self.columns.iter();
+        let columns = columns.map(|column| (&column.generated.expression[..], Some(&column.field_type)));
+        let checks = self.checks.list.iter().map(|check| &check.condition);
+        let conditions = checks.chain(self.indexes.iter().map(|index| &index.condition));
+        columns
+            .chain(conditions.map(|text| (&text[..], None)))
+            .filter(|(text, _)| !text.is_empty())
     }
 
     /// Returns the collation that `_utf8mb4'…'` has in the expressions of this table or view, unless an earlier

@@ -48,6 +48,16 @@ impl From<PartitionKind> for u8 {
     }
 }
 
+/// The options with which HASH and KEY partitioning places rows as MySQL does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MysqlPlacement {
+    /// Whether the method is LINEAR HASH or LINEAR KEY.
+    pub is_linear: bool,
+    /// Whether KEY has `ALGORITHM = 1`, the hash function of MySQL 5.1.
+    pub is_algorithm_1: bool,
+}
+
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct PartitionInfo {
     #[serde(rename = "type")]
@@ -73,6 +83,14 @@ pub struct PartitionInfo {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub exchanged: bool,
+    /// `None` for RANGE and LIST, and for a table from before cluster version 8. Such a table places rows as TiDB does:
+    /// HASH treats NULL as 0, and KEY uses a CRC-32.
+    #[serde(
+        rename = "ilmenite_placement",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub placement: Option<MysqlPlacement>,
     #[serde(skip)]
     pub compiled: CompiledPartitioning,
     #[serde(flatten)]
@@ -89,6 +107,10 @@ pub(super) fn unless_off<'de, D: Deserializer<'de>>(
 }
 
 impl PartitionInfo {
+    pub fn is_linear(&self) -> bool {
+        self.placement.is_some_and(|placement| placement.is_linear)
+    }
+
     pub fn find(&self, name: &str) -> Option<usize> {
         let lower = name.to_lowercase();
         self.definitions.iter().position(|one| one.name.lower == lower)

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use ilmenite_types::{FieldType, TypeCode};
 use serde::{Deserialize, Serialize};
 
-use super::{ColumnId, ColumnInfo, IndexId, IndexInfo, TableInfo};
+use super::{ColumnId, ColumnInfo, IndexId, IndexInfo, RowNumbering, SchemaState, TableId, TableInfo};
 
 /// A dropped index that DML still maintains during the undo window. Queries do not use it, its name is free,
 /// and it enforces no uniqueness. It can therefore be restored, or removed permanently, in one schema
@@ -86,6 +87,9 @@ impl NonUndoableJobs {
     }
 }
 
+/// The name of the column for new row ids. A user's column name cannot end with a space.
+const NEW_ROW_IDS: &str = "row id ";
+
 impl TableInfo {
     pub fn kept_column(&self, id: ColumnId) -> Option<&RetainedColumn> {
         self.kept_columns.iter().find(|kept| kept.column.id == id)
@@ -122,10 +126,40 @@ impl TableInfo {
     pub fn needs_rebuild(&self, now_ms: u64) -> bool {
         self.has_rows()
             && (self.expired_column_count() > self.lineage.erased_columns
+                || self.may_have_expired_keys()
                 || self
                     .kept_columns
                     .iter()
                     .any(|retained| retained.until_ms <= now_ms))
+    }
+
+    /// Returns whether the row keys may hold expired values, of a former clustered key or of an ORDER BY.
+    pub fn may_have_expired_keys(&self) -> bool {
+        self.has_rows() && self.keyed_row_ids && !self.has_clustered_key() && self.expired_column_count() > 0
+    }
+
+    /// Returns the hidden column in which a running job gives the rows new row ids.
+    pub fn new_row_ids(&self) -> Option<&ColumnInfo> {
+        self.columns
+            .iter()
+            .find(|column| column.name.lower == NEW_ROW_IDS)
+    }
+
+    /// Adds the hidden column for new row ids. `partition` is the only physical table whose rows get one, if not all do.
+    pub fn begin_new_row_ids(&mut self, partition: Option<TableId>) {
+        self.max_col_id += 1;
+        self.columns.push(ColumnInfo {
+            id: self.max_col_id,
+            offset: self.columns.len(),
+            state: SchemaState::WriteOnly,
+            ..ColumnInfo::new(NEW_ROW_IDS, FieldType::new(TypeCode::LongLong))
+        });
+        self.row_numbering = Some(RowNumbering {
+            column: self.max_col_id,
+            first: 1,
+            partition,
+            writers_allocate: false,
+        });
     }
 
     pub fn kept_index(&self, id: IndexId) -> Option<&RetainedIndex> {

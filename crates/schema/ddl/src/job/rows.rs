@@ -25,7 +25,7 @@ use ilmenite_alter::{JobId, Result};
 use ilmenite_backfill::job_rows::{self, JOB_PREFIX, prefixed_key};
 pub(crate) use ilmenite_backfill::job_rows::{job_key, source_key, storage_key};
 use ilmenite_base::{JsonCodec, json_codec};
-use ilmenite_catalog::{Name, SchemaInfo, TableId, TableInfo};
+use ilmenite_catalog::{IndexId, Name, SchemaInfo, TableId, TableInfo};
 use ilmenite_store::rows::{
     self, ConditionalWrite, ConditionalWriteOutcome, MetadataRowQueue, StoredMetadataRow,
 };
@@ -58,6 +58,22 @@ pub struct DeleteRange {
 }
 
 json_codec!(DeleteRange);
+
+/// Returns the ranges that hold the entries of an index and the notes on it.
+pub(crate) fn index_ranges(table: &TableInfo, index: IndexId) -> Vec<DeleteRange> {
+    let entries = table.ids_in_keys().into_iter().map(|physical| {
+        let (start, end) = ilmenite_codec::key::index_range(physical, index);
+        DeleteRange {
+            what: format!("index {index} of table {physical}"),
+            range: KeyRange::new(start, end),
+        }
+    });
+    let notes = DeleteRange {
+        what: format!("notes on index {index} of table {}", table.id),
+        range: ilmenite_table::note_range(table.id, index),
+    };
+    entries.chain([notes]).collect()
+}
 
 /// A table that has been removed from the schema, but whose data is retained for recovery.
 #[derive(Debug, Clone, Serialize, Deserialize)]

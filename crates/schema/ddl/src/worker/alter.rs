@@ -1,10 +1,10 @@
 //! The first step and the publish step of an ALTER TABLE job.
 
 use ilmenite_alter::schema::{
-    SubJob, apply_new_layout, begin_alter, begin_rebuild, begin_retention, check_foreign_key_values,
-    drop_step, index_warnings, leaves_clustered_key, lossy_columns, needs_validation_scan,
-    overwrites_new_values, publish_alter, referential_action_warnings, repeats_dropped_key,
-    set_conversion_rules, with_replaced_objects,
+    SubJob, apply_new_layout, begin_alter, begin_retention, check_foreign_key_values,
+    check_referential_actions, drop_step, index_warnings, leaves_clustered_key, lossy_columns,
+    needs_validation_scan, overwrites_new_values, publish_alter, repeats_dropped_key, set_conversion_rules,
+    with_replaced_objects,
 };
 use ilmenite_alter::{AlterAction, JobOrigin, JobWarning, Result, TableName};
 use ilmenite_catalog::{IndexInfo, LockMode, SchemaInfo, SchemaState, TableInfo};
@@ -21,11 +21,12 @@ impl Step<'_> {
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;
         let before = table.clone();
-        let actions = &Box::pin(self.without_needless_numbering(&table, actions)).await?;
+        let actions = &mut Box::pin(self.without_needless_numbering(&table, actions)).await?;
+        self.validate_new_expressions(&table, actions);
         if self.job.only_erases() {
             self.job.undo_seconds = 0;
         }
-        begin_rebuild(&mut table, actions, self.job.start_ts.millis());
+        self.begin_rebuild(&mut table, actions).await?;
         let (subjobs, mut preview) = match self.job.origin {
             JobOrigin::Local => begin_local_change(&mut table, self.job, name, actions)?,
             _ => begin_alter(&mut table, self.job.id, actions, &self.job.time_zone)?,
@@ -39,12 +40,12 @@ impl Step<'_> {
             begin_retention(&mut table, (&before, &preview), &subjobs, self.job.id);
         }
         self.job.subjobs = subjobs;
+        self.validate_checks_strictly(&mut table);
+        Box::pin(self.check_no_zero_dates(&table)).await?;
         self.job.leaves_key = leaves_clustered_key(&before, &preview);
         self.relink_foreign_keys(&schema, &before, &mut preview).await?;
-        if self.job.undoes().is_none() {
-            self.job
-                .warnings
-                .extend(referential_action_warnings(&before, &preview));
+        if self.job.is_new_change() {
+            check_referential_actions(&before, &preview)?;
         }
         if !self.job.loose_foreign_keys {
             check_foreign_key_values(&before, &preview)?;
@@ -107,6 +108,7 @@ impl Step<'_> {
         if table.lineage.erasing_columns.is_some() {
             ilmenite_stats::erase_expired_values(self.txn, &table).await?;
         }
+        Box::pin(self.exclude_zero_dates(&table)).await?;
         self.change_row_keys(&schema, &mut table).await?;
         let copy = table.repartition_target.take_if(|target| target.layout.is_some());
         let copy = copy.and_then(|target| Some(target.layout?.table));

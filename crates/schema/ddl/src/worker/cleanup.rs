@@ -168,7 +168,7 @@ impl Worker {
     }
 
     /// Notifies the background cleanup that key ranges may have been scheduled for deletion under `id`.
-    pub(super) fn reap_soon(&self, id: JobId) {
+    pub(crate) fn reap_soon(&self, id: JobId) {
         self.to_reap.lock().insert(id);
         self.ended.notify();
     }

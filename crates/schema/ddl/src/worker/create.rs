@@ -1,6 +1,6 @@
 //! The job steps for CREATE TABLE and TRUNCATE TABLE, including the linking of foreign keys.
 
-use ilmenite_alter::schema::{build_table, index_warnings, referential_action_warnings, reset_row_keys};
+use ilmenite_alter::schema::{build_table, check_referential_actions, index_warnings, reset_row_keys};
 use ilmenite_alter::{CreateTable, DdlError, Result, TableName};
 use ilmenite_catalog::{SchemaInfo, SchemaState, TableInfo};
 
@@ -36,9 +36,9 @@ impl Step<'_> {
         self.job
             .warnings
             .extend(index_warnings(&schema.name, &table, |_| true));
-        self.job
-            .warnings
-            .extend(referential_action_warnings(&TableInfo::default(), &table));
+        if self.job.is_new_change() {
+            check_referential_actions(&TableInfo::default(), &table)?;
+        }
         self.names.assign_ids(self.txn, &mut table).await?;
         self.job.schema_id = schema.id;
         self.job.table_id = table.id;

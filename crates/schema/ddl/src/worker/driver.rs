@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ilmenite_alter::{DdlError, JobId};
+use ilmenite_alter::{AlterAction, DdlError, JobId};
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::OwnerTerm;
 use ilmenite_store::rows::{StoredMetadataRow, encode};
@@ -249,7 +249,9 @@ impl Worker {
         let Some(session) = &job.session_settings else {
             return Ok(());
         };
-        job.statement = self.host().await?.resolve(job, session, &self.catalog.view())?;
+        let statement = self.host().await?.resolve(job, session, &self.catalog.view())?;
+        let replacement = statement.for_cluster_version(&self.catalog, job.origin).await;
+        job.statement = replacement.map_err(DdlError::from)?.unwrap_or(statement);
         job.kind = JobType::from_statement(&job.statement);
         Ok(())
     }
@@ -277,6 +279,14 @@ impl Worker {
         if job.is_reorg() {
             self.abandon_pending(&job).await?;
             self.release_holds(&job, None).await?;
+        }
+        if job.state == JobState::Synced
+            && job
+                .subjobs
+                .iter()
+                .any(|subjob| subjob.action == AlterAction::REBUILD)
+        {
+            Box::pin(self.erase_related_values(&job)).await?;
         }
         let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
         if job.is_reorg() {

@@ -3,7 +3,7 @@
 //! Numbering an existing column rewrites it, so a job first looks for a row that needs a number. If there is
 //! none, the job only changes the definition, and looks again under the table lock of its publish step.
 
-use ilmenite_alter::{AlterAction, DdlError, DdlStatement, JobWarning, Result};
+use ilmenite_alter::{AlterAction, DdlError, DdlStatement, Result};
 use ilmenite_backfill::meta::BuildMeta;
 use ilmenite_backfill::numbering::{NUMBER_KIND, last_number};
 use ilmenite_catalog::{ColumnInfo, Meta, OwnerTerm, SchemaState, TableInfo};
@@ -79,13 +79,11 @@ impl Step<'_> {
             return Ok(planned);
         }
         if found == Some(true) && !self.job.origin.is_replicated() {
-            self.job.warnings.push(JobWarning {
-                code: ilmenite_error::code::unsupported_ddl,
-                message: format!(
-                    "The zeros of column '{}' are not numbered, because a foreign key uses the column",
-                    old.name
-                ),
-            });
+            return Err(DdlError::unsupported(format!(
+                "AUTO_INCREMENT on column '{}', whose zeros or NULLs would get new values although a foreign key uses \
+                 it: update those rows or drop the foreign key first",
+                old.name
+            )));
         }
         planned.iter_mut().for_each(AlterAction::withdraw_numbering);
         Ok(planned)

@@ -2,13 +2,14 @@
 //! other keys or partitions.
 
 use ilmenite_alter::schema::{
-    SubJob, apply_new_layout, begin_renumbering, change_row_keys, copy_target, finished_table, first_number,
-    layout_target, reset_row_keys,
+    SubJob, apply_new_layout, begin_rebuild, begin_renumbering, change_row_keys, copy_target, finished_table,
+    first_number, layout_target, reset_row_keys,
 };
-use ilmenite_alter::{AlterAction, DdlError, Result};
+use ilmenite_alter::{AlterAction, DdlError, JobOrigin, JobWarning, Result};
 use ilmenite_catalog::{Meta, SchemaInfo, SchemaState, TableId, TableInfo, TargetLayout};
 use ilmenite_codec::Handle;
 use ilmenite_stats::write_counters;
+use ilmenite_store::cluster_version::SAFE_DEFAULTS;
 use ilmenite_table::row_handles;
 
 use super::new_foreign_keys::validates_key_on;
@@ -17,6 +18,29 @@ use super::step::Step;
 use crate::job::JobPlan;
 
 impl Step<'_> {
+    /// Starts the job's rebuild, if `actions` have one.
+    pub(super) async fn begin_rebuild(
+        &mut self,
+        table: &mut TableInfo,
+        actions: &[AlterAction],
+    ) -> Result<()> {
+        // A local change of a followed table leaves the rows alone.
+        let may_rekey = actions.contains(&AlterAction::REBUILD) && self.job.origin != JobOrigin::Local;
+        let is_allowed =
+            may_rekey && Meta::new(self.txn).read().cluster_version().await? >= SAFE_DEFAULTS.number;
+        begin_rebuild(table, actions, self.job.start_ts.millis(), is_allowed);
+        if may_rekey && !is_allowed && table.may_have_expired_keys() {
+            self.job.warnings.push(JobWarning {
+                code: ilmenite_error::code::unsupported_ddl,
+                message: format!(
+                    "The row keys of table '{}' may still hold erased values; rebuild it again after ADMIN FINALIZE UPGRADE",
+                    table.name
+                ),
+            });
+        }
+        Ok(())
+    }
+
     /// Decides whether the job numbers or copies the rows of `table`, and returns whether it does either.
     /// `after` is the final table.
     pub(super) async fn plan_row_keys(&mut self, table: &mut TableInfo, after: &TableInfo) -> Result<bool> {
@@ -46,12 +70,9 @@ impl Step<'_> {
 
     /// Returns the final definition of `table`, if the job copies the rows to it.
     fn copy_destination(&self, table: &TableInfo) -> Result<Option<TableInfo>> {
-        if !self
-            .job
-            .subjobs
-            .iter()
-            .any(|subjob| subjob.action.may_copy_rows())
-        {
+        let may_copy =
+            |subjob: &SubJob| subjob.action.may_copy_rows() || subjob.action == AlterAction::REBUILD;
+        if !self.job.subjobs.iter().any(may_copy) {
             return Ok(None);
         }
         let mut finished = finished_table(table, self.job.leaves_key, &self.job.subjobs)?;
@@ -100,7 +121,9 @@ impl Step<'_> {
         table.repartition_target = Some(match self.copy_destination(&table)? {
             Some(mut finished) => {
                 self.names.assign_ids(self.txn, &mut finished).await?;
-                let keeps_row_ids = !finished.has_clustered_key() && !finished.has_common_row_ids();
+                let keeps_row_ids = !finished.has_clustered_key()
+                    && !finished.has_common_row_ids()
+                    && table.new_row_ids().is_none();
                 let mut target = copy_target(&table, finished, &self.job.subjobs)?;
                 if keeps_row_ids {
                     let sources = Vec::from_iter(table.physical_ids());
@@ -138,7 +161,10 @@ impl Step<'_> {
             partition: before.partition.clone(),
             ..table.clone()
         };
-        let last_row_id = Meta::new(self.txn).row_id(schema.id, old.id).await?;
+        let last_row_id = match before.new_row_ids() {
+            Some(_) => Meta::new(self.txn).row_number(schema.id, old.id).await?,
+            None => Meta::new(self.txn).row_id(schema.id, old.id).await?,
+        };
         (table.id, table.rows_since) = (copy, self.txn.start_ts().0);
         self.replace_table(schema, &old, table).await?;
         if !table.has_clustered_key() {
@@ -154,7 +180,7 @@ impl Step<'_> {
     pub(super) async fn continued_auto_id(&mut self, before: &TableInfo) -> Result<Option<u64>> {
         let sets_counter = |subjob: &SubJob| matches!(subjob.action, AlterAction::AutoIncrement(_));
         if self.job.plan != JobPlan::Rekey
-            || !continues_counter(before)
+            || !(continues_counter(before) || before.new_row_ids().is_some())
             || self.job.subjobs.iter().any(sets_counter)
         {
             return Ok(None);

@@ -8,13 +8,13 @@ use ilmenite_alter::schema::{
 };
 use ilmenite_alter::{DdlError, DdlStatement, JobWarning, NewDatabase, Result, TableName};
 use ilmenite_catalog::{Meta, Name, SchemaInfo, SchemaState, SchemaVersion, TableId, TableInfo};
-use ilmenite_store::{KeyRange, Timestamp, Transaction};
+use ilmenite_store::{Timestamp, Transaction};
 
 use super::outcome::StepAction;
 use super::programs::check_triggers_stay;
 use super::schema_objects::{TEMPORARY, check_kind, unknown_table};
 use super::step_catalog::StepCatalog;
-use crate::job::{Job, JobStage, JobState, StageJump};
+use crate::job::{DeleteRange, Job, JobStage, JobState, StageJump, index_ranges};
 
 /// A job step in progress, with its transaction.
 pub(super) struct Step<'a> {
@@ -462,19 +462,8 @@ impl<'a> Step<'a> {
     }
 
     pub(super) fn delete_indexes(&mut self, table: &TableInfo, ids: &[i64]) -> Result<()> {
-        let table_id = table.id;
-        for id in ids {
-            for physical in table.ids_in_keys() {
-                let (start, end) = ilmenite_codec::key::index_range(physical, *id);
-                self.delete_later(
-                    format!("index {id} of table {physical}"),
-                    KeyRange::new(start, end),
-                )?;
-            }
-            self.delete_later(
-                format!("notes on index {id} of table {table_id}"),
-                ilmenite_table::note_range(table_id, *id),
-            )?;
+        for DeleteRange { what, range } in ids.iter().flat_map(|id| index_ranges(table, *id)) {
+            self.delete_later(what, range)?;
         }
         Ok(())
     }

@@ -49,7 +49,14 @@ impl Worker {
 
     async fn try_submit(&self, request: &JobRequest, ticket: Option<&JobTicket<'_>>) -> Result<JobId> {
         crate::failpoint("ddl::submit::before")?;
-        request.statement.check_version(&self.catalog).await?;
+        let replacement = request
+            .statement
+            .for_cluster_version(&self.catalog, request.settings.origin);
+        let replacement = replacement.await?.map(|statement| JobRequest {
+            statement,
+            ..request.clone()
+        });
+        let request = replacement.as_ref().unwrap_or(request);
         let baseline_p99_micros = match request.statement.may_build() {
             true => self.throttler.highest_p99_micros().await,
             false => None,

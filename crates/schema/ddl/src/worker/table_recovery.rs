@@ -128,7 +128,7 @@ impl Step<'_> {
             &old.schema,
             &schema.name,
             std::slice::from_mut(&mut table),
-            &[old.table.name.clone()],
+            std::slice::from_ref(&old.table.name),
         );
         let original = TableName {
             schema: old.schema.clone(),

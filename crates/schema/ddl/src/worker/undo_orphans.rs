@@ -2,20 +2,17 @@
 //!
 //! Writers enforce a foreign key only on the published values, so the new values are validated in the publish
 //! step. That step runs twice: once before it has its table lock, and once under the lock, which excludes every
-//! statement that can change the relation. The first run validates all rows, and the second a limited number.
+//! statement that can change the relation. The first run finds most orphans without blocking anyone.
 
 use ilmenite_alter::schema::SubJob;
-use ilmenite_alter::{DdlError, JobWarning, Result};
-use ilmenite_catalog::{ColumnId, LockMode, TableId};
+use ilmenite_alter::{DdlError, Result};
+use ilmenite_catalog::{ColumnId, TableId};
 use ilmenite_codec::key::{decode_record_handle, record_range};
 use ilmenite_error::code;
 use ilmenite_store::{KeyRange, KvBatch};
 use ilmenite_table::{OrphanRowFinder, stored_scan_options};
 
 use super::step::Step;
-
-/// The maximum number of rows of one child table that are validated under the lock, which bounds its duration.
-const MAX_LOCKED_ROWS: usize = 100_000;
 
 impl Step<'_> {
     /// Fails if the job is an undo, and the definitions that the step has written leave an orphan.
@@ -55,25 +52,12 @@ impl Step<'_> {
             return Ok(());
         };
         let parent = self.names.find_by_id(self.txn, key.parent_key().table).await?;
-        let is_locked = !self.names.locks.held(LockMode::Write).is_empty();
         let (store, ts) = (self.txn.store(), self.txn.start_ts());
-        let (mut batch, mut count) = (KvBatch::new(), 0);
+        let mut batch = KvBatch::new();
         for id in child.physical_ids() {
             let (start, end) = record_range(id);
             let mut scan = store.scan(KeyRange::new(start, end), ts, stored_scan_options())?;
             while scan.next_batch(&mut batch).await? {
-                count += batch.len();
-                if is_locked && count > MAX_LOCKED_ROWS {
-                    self.job.warnings.push(JobWarning {
-                        code: code::no_referenced_row,
-                        message: format!(
-                            "Table '{}' is too large to validate under a lock, so rows that were written during \
-                             the undo's last step were not validated against foreign key '{}'",
-                            child.name, key.name
-                        ),
-                    });
-                    return Ok(());
-                }
                 let rows = batch
                     .iter()
                     .map(|(key, row)| Ok((decode_record_handle(key)?, row.to_vec().into())));

@@ -171,6 +171,7 @@ impl Fixture {
                 .collect(),
             num: partitions,
             exchanged: false,
+            placement: None,
             compiled: Default::default(),
             unknown: Default::default(),
         };

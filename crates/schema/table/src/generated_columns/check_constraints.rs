@@ -13,6 +13,7 @@ use super::column_chunk::{ColumnChunk, MAX_CHUNK_ROWS, chunks};
 use super::{ExprOwner, ReferencingObject, RowExtender, TableExpr, is_computed_on_read};
 use crate::encoding::{handle_layout, row_column};
 use crate::error::Result;
+use crate::type_change::strict_context;
 
 /// A validator that evaluates a table's CHECK constraints on stored rows.
 pub struct CheckConstraintValidator {
@@ -49,7 +50,7 @@ impl CheckConstraintValidator {
         table: &TableInfo,
         wanted: fn(SchemaState) -> bool,
     ) -> Result<Option<Self>> {
-        let mut checks = Vec::new();
+        let (mut checks, mut is_strict) = (Vec::new(), false);
         for check in &table.checks.list {
             if check.enforced && wanted(check.state) {
                 let name = &check.name.original;
@@ -57,6 +58,7 @@ impl CheckConstraintValidator {
                 let compiled =
                     TableExpr::for_reader(reader, table, &check.condition, ExprOwner::Check(name))?;
                 checks.push((name.clone(), compiled));
+                is_strict |= check.validates_strictly && check.state != SchemaState::Public;
             }
         }
         if checks.is_empty() {
@@ -79,7 +81,10 @@ impl CheckConstraintValidator {
             positions,
             values: Vec::new(),
             row: vec![Datum::Null; table.columns.len()],
-            context: EvalContext::for_tables(),
+            context: match is_strict {
+                true => strict_context(1),
+                false => EvalContext::for_tables(),
+            },
         }))
     }
 
@@ -87,7 +92,8 @@ impl CheckConstraintValidator {
     /// the next rows that need [`CheckConstraintValidator::find_violation`].
     pub fn next_suspect_rows(&self, rows: &StoredRows, start: usize) -> Option<Range<usize>> {
         let conditions = || self.checks.iter().map(|(_, compiled)| &compiled.expr);
-        if !self.extender.is_empty() || !conditions().all(Expr::is_bounded_by_its_columns) {
+        let has_zone = self.checks.iter().any(|(_, compiled)| compiled.zone.is_some());
+        if has_zone || !self.extender.is_empty() || !conditions().all(Expr::is_bounded_by_its_columns) {
             return (start < rows.len()).then(|| start..rows.len());
         }
         chunks(start..rows.len(), MAX_CHUNK_ROWS).find(|range| {
@@ -120,7 +126,15 @@ impl CheckConstraintValidator {
             self.row[*at] = value;
         }
         for (name, compiled) in &self.checks {
-            if compiled.expr.eval_bool(&self.row, &self.context)? == Some(false) {
+            let holds = match compiled.holds(&self.row, &self.context) {
+                // The error is a warning in any other context.
+                Err(_) if self.context.is_strict() => {
+                    compiled.holds(&self.row, &EvalContext::for_tables())?;
+                    Some(false)
+                }
+                holds => holds?,
+            };
+            if holds == Some(false) {
                 let text = |at: &usize| {
                     let mut text = Vec::new();
                     let is_not_null =

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use ilmenite_catalog::{ColumnInfo, IndexId, TableInfo};
 use ilmenite_codec::row::{CellVector, RowPatch, RowWriter};
 use ilmenite_codec::{ColumnCodec, HandleRef, RowDecoder};
-use ilmenite_expr::{EvalContext, Expr};
+use ilmenite_expr::EvalContext;
 use ilmenite_types::{Datum, FieldType};
 
 use super::index_set::IndexSet;
@@ -62,7 +62,7 @@ struct RowExtenderPlan {
     /// The columns that are added to the row, sorted by id.
     added: Vec<ExtenderOutputColumn>,
     /// The conditions of partial indexes, each with its index's position among the requested indexes.
-    conditions: Vec<(usize, Expr)>,
+    conditions: Vec<(usize, TableExpr)>,
     context: EvalContext,
     /// Whether conversion errors are reported in the form that MySQL uses for ALTER TABLE.
     reports_alter_errors: bool,
@@ -209,10 +209,7 @@ impl RowExtender {
             input_positions: needed,
             computed,
             added,
-            conditions: conditions
-                .into_iter()
-                .map(|(at, compiled)| (at, compiled.expr))
-                .collect(),
+            conditions,
             context,
             reports_alter_errors,
             types: table
@@ -393,7 +390,7 @@ impl RowExtenderState {
         }
         let mut excluded_indexes = IndexSet::default();
         for (at, condition) in &plan.conditions {
-            if condition.eval_bool(&self.row, &plan.context)? != Some(true) {
+            if condition.holds(&self.row, &plan.context)? != Some(true) {
                 excluded_indexes.insert(*at);
             }
         }

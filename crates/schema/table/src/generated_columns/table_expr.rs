@@ -4,9 +4,10 @@
 
 use ilmenite_catalog::{ColumnInfo, SchemaState, TableInfo};
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{BoundSubquery, BuildOptions, ColumnName, Expr, ExprBuilder, Op, Scope};
+use ilmenite_expr::{BoundSubquery, BuildOptions, ColumnName, EvalContext, Expr, ExprBuilder, Op, Scope};
 use ilmenite_parser::sql::{Cast, CastType, Expr as Ast, Query};
-use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
+use ilmenite_types::{Collation, Datum, FieldFlags, FieldType, TypeCode, is_utc, time_zone};
+use jiff::tz::TimeZone;
 
 /// The schema object that an expression belongs to, with its name. Each kind of object has its own error
 /// messages.
@@ -58,6 +59,8 @@ pub struct TableExpr {
     /// The element type of `CAST(… AS type ARRAY)`, which is allowed only in an index. `expr` then yields a
     /// JSON document, whose elements are indexed.
     pub array: Option<FieldType>,
+    /// The zone in which `expr` must be evaluated, unless it is UTC. The row's TIMESTAMP values are always in UTC.
+    pub(crate) zone: Option<TimeZone>,
 }
 
 /// The maximum length, in characters, of a string element in a multi-valued index.
@@ -67,6 +70,8 @@ struct TableColumnScope<'a> {
     columns: &'a [ColumnInfo],
     owner: ExprOwner<'a>,
     reader: ReferencingObject,
+    /// The name of the expression's time zone, unless it is UTC.
+    zone: Option<&'a str>,
 }
 
 /// The schema state of the object whose expression is being compiled. During a schema change, it determines
@@ -131,7 +136,11 @@ impl Scope for TableColumnScope<'_> {
             });
         };
         let ty = column.field_type.clone();
-        Ok(Expr::column(column.offset, ty, &column.name.original))
+        let read = Expr::column(column.offset, ty, &column.name.original);
+        Ok(match self.zone {
+            Some(zone) if column.field_type.tp == TypeCode::Timestamp => read.into_local_time(zone),
+            _ => read,
+        })
     }
 
     fn subquery(&mut self, _: &Query, _: ilmenite_expr::SubqueryUse) -> Result<BoundSubquery> {
@@ -188,11 +197,15 @@ impl TableExpr {
         text: &str,
         owner: ExprOwner<'_>,
     ) -> Result<Self> {
+        let (text, zone_name) = ilmenite_parser::split_time_zone(text);
+        let zone = zone_name.map(|name| time_zone(name).ok_or_else(|| Error::unknown_time_zone(name)));
+        let zone = zone.transpose()?.filter(|zone| !is_utc(zone));
         let tree = ilmenite_parser::parse_expression(text)?;
         let mut scope = TableColumnScope {
             columns: &table.columns,
             owner,
             reader,
+            zone: zone_name.filter(|_| zone.is_some()),
         };
         let collation = table.literal_collation();
         let options = BuildOptions {
@@ -229,7 +242,12 @@ impl TableExpr {
         };
         let mut reads = Vec::new();
         collect_column_reads(&expr, &mut reads);
-        Ok(TableExpr { expr, reads, array })
+        Ok(TableExpr {
+            expr,
+            reads,
+            array,
+            zone,
+        })
     }
 
     /// Compiles a new expression and validates that it may be stored in a table definition.
@@ -266,7 +284,27 @@ impl TableExpr {
 
     /// Returns whether the expression is a bare column reference.
     pub fn is_column(&self) -> bool {
-        self.array.is_none() && matches!(self.expr.op, Op::Column { .. })
+        self.array.is_none()
+            && (matches!(self.expr.op, Op::Column { .. }) || self.expr.as_local_time().is_some())
+    }
+
+    /// Returns whether the value may differ between time zones. `column` is the type of the column that stores it.
+    pub fn depends_on_time_zone(&self, column: Option<&FieldType>) -> bool {
+        match column.or(self.array.as_ref()) {
+            Some(ty) if ty.tp == TypeCode::Timestamp => {
+                !self.is_column() || self.expr.field_type().tp != TypeCode::Timestamp
+            }
+            Some(ty) if ty.is_time() && self.expr.may_have_utc_offset() => true,
+            _ => self.expr.depends_on_time_zone(),
+        }
+    }
+
+    /// Evaluates the expression as a condition.
+    pub(crate) fn holds(&self, row: &[Datum], context: &EvalContext) -> Result<Option<bool>> {
+        match &self.zone {
+            Some(zone) => self.expr.eval_bool(row, &context.in_zone(zone)),
+            None => self.expr.eval_bool(row, context),
+        }
     }
 }
 
@@ -321,9 +359,7 @@ fn expressions_of_older_tables_keep_their_latin1_order() {
                 ..TableInfo::default()
             };
             let compiled = TableExpr::new(&table, text, ExprOwner::Check("c")).unwrap();
-            let holds = compiled
-                .expr
-                .eval_bool(&[], &ilmenite_expr::EvalContext::for_tables());
+            let holds = compiled.holds(&[], &EvalContext::for_tables());
             assert_eq!(holds.unwrap(), Some(ilmenite_byte_order), "{text}");
         }
     }

@@ -38,6 +38,7 @@ fn partitioned(kind: PartitionKind, of: &str, values: &[&[&str]]) -> TableInfo {
         definitions: definitions.collect(),
         num: values.len() as u64,
         exchanged: false,
+        placement: None,
         compiled: Default::default(),
         unknown: Default::default(),
     }));

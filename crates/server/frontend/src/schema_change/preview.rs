@@ -213,7 +213,7 @@ impl Previewer {
     ) -> Result<Vec<PreviewRow>> {
         ctx.table_locks.check_ddl(&request.statement)?;
         if must_be_instant {
-            check_instant(&mut self.simulation, request, &mut ctx.warnings).await?;
+            check_instant(&mut self.simulation, request).await?;
         }
         let before = self.simulation.schema();
         // The preview reads from the store, which may be slow or unavailable, so it must be cancellable.

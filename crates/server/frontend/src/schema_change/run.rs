@@ -14,8 +14,8 @@ use ilmenite_session::rowset::{RowSet, int_column};
 use ilmenite_session::table_locks::renames_of;
 use ilmenite_session::{SessionContext, Warnings};
 use ilmenite_translate::{
-    SessionSettings, TranslateContext, apply_settings, create_table, for_cluster_version,
-    preceding_conversion, preceding_sort, translate,
+    SessionSettings, TranslateContext, apply_settings, create_table, preceding_conversion, preceding_rebuild,
+    preceding_sort, translate,
 };
 use ilmenite_types::{Datum, portable_zone_name};
 use ilmenite_vars::Scope;
@@ -37,13 +37,6 @@ pub(crate) async fn run(
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
     check_ddl_privileges(ctx, ddl)?;
-    let adjusted = match ddl {
-        Ddl::CreateTable(create) => Box::pin(for_cluster_version(ctx, create))
-            .await?
-            .map(Ddl::CreateTable),
-        _ => None,
-    };
-    let ddl = adjusted.as_ref().unwrap_or(ddl);
     if let Some(outcome) = Box::pin(run_own(ctx, ddl)).await? {
         return Ok(outcome);
     }
@@ -81,9 +74,14 @@ pub(crate) async fn run(
     request.settings.session_settings = session_settings;
     let conversion = preceding_conversion(&ctx.schema(), &request, &ctx.vars.time_zone);
     if asks_for_instant(ddl) {
-        check_instant(&mut ctx.engine.ddl.simulate().await?, &request, &mut ctx.warnings).await?;
+        check_instant(&mut ctx.engine.ddl.simulate().await?, &request).await?;
     }
-    for mut preceding in conversion.into_iter().chain(preceding_sort(&request)) {
+    let rebuild = preceding_rebuild(&ctx.schema(), &request);
+    for mut preceding in rebuild
+        .into_iter()
+        .chain(conversion)
+        .chain(preceding_sort(&request))
+    {
         preceding.settings.parent = request
             .settings
             .parent
@@ -158,8 +156,6 @@ pub(crate) async fn table_with(
     create: &CreateTable,
     selected: Vec<ColumnInfo>,
 ) -> Result<TableInfo> {
-    let adjusted = for_cluster_version(ctx, create).await?;
-    let create = adjusted.as_ref().unwrap_or(create);
     let mut statement = with_warnings(ctx, |ctx, warnings| create_table(create, selected, ctx, warnings))?;
     apply_settings(ctx, &mut statement).await?;
     match statement {
@@ -256,6 +252,8 @@ pub(crate) fn job_settings(ctx: &SessionContext) -> Result<JobSettings> {
             named => named.to_owned(),
         },
         truncates_fractions: ctx.vars.sql_mode.has(SqlMode::TIME_TRUNCATE_FRACTIONAL),
+        is_strict: ctx.vars.sql_mode.is_strict(),
+        forbids_zero_dates: ctx.vars.sql_mode.has(SqlMode::NO_ZERO_DATE),
         postpones: &*ctx.variable("ilmenite_ddl_postpone_publish", Scope::Any)? == "ON",
         announces: ctx.engine.webhook().is_some(),
         window: ctx.variable("ilmenite_ddl_window", Scope::Any)?.to_string(),
@@ -355,7 +353,6 @@ pub(crate) async fn wait_for_end(ctx: &mut SessionContext, id: JobId, locks: boo
         let level = match warning.code {
             _ if outcome.has_warnings => WarningLevel::Warning,
             ilmenite_error::code::cannot_undo_job
-            | ilmenite_error::code::check_on_foreign_key_action
             | ilmenite_error::code::spatial_index_unused
             | ilmenite_error::code::unsupported_ddl => WarningLevel::Warning,
             _ => WarningLevel::Note,

@@ -182,8 +182,9 @@ async fn previous_definition_does_not_falsify_rewritten_values() {
         ),
     ] {
         let setup = format!(
-            "CREATE TABLE t (id INT PRIMARY KEY, a {from}, n INT, g VARCHAR(40) AS (CONCAT(a)) STORED INVISIBLE,
-            KEY k (a, n), KEY ((CONCAT(a, n)))); INSERT INTO t VALUES (1, NULL, 0)"
+            "CREATE TABLE t (id INT PRIMARY KEY, a {from}, n INT,
+            g VARCHAR(40) AS (CONCAT(a) USING TIME ZONE '+02:00') STORED INVISIBLE,
+            KEY k (a, n), KEY ((CONCAT(a, n) USING TIME ZONE '+02:00'))); INSERT INTO t VALUES (1, NULL, 0)"
         );
         let mut alter = SteppedAlter::published(&node, &setup, &format!("MODIFY a {to}")).await;
         all(

@@ -104,7 +104,7 @@ async fn foreign_keys_among_the_recovered_tables_are_restored() {
             .contains("REFERENCES `p` (`id`) ON DELETE CASCADE")
     );
 
-    // The truncated table still has the explicit constraint name, so only the generated one is free.
+    // The truncated table still has the explicit constraint name, so the recovered key needs another.
     let script =
         "CREATE TABLE tree (id INT PRIMARY KEY, up INT, peer INT, FOREIGN KEY (up) REFERENCES tree (id),
             CONSTRAINT of_peer FOREIGN KEY (peer) REFERENCES tree (id));
@@ -112,7 +112,7 @@ async fn foreign_keys_among_the_recovered_tables_are_restored() {
     all(s, script).await;
     let notes = warnings_of(s, "FLASHBACK TABLE tree TO old").await;
     assert!(
-        notes.contains("`of_peer` FOREIGN KEY (`peer`) REFERENCES `old`"),
+        notes.contains("of_peer of table old was renamed to old_ibfk_2"),
         "{notes}"
     );
     assert_eq!(fails(s, "DELETE FROM old WHERE id = 1").await, 1451);

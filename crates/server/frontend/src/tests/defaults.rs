@@ -30,6 +30,8 @@ async fn rows_older_than_a_column_have_its_implicit_default() {
         ("JSON", "null"),
     ];
     for (ty, zero) in columns {
+        // NO_ZERO_DATE would reject the dates.
+        ok(s, "SET sql_mode = 'STRICT_TRANS_TABLES'").await;
         ok(s, &format!("ALTER TABLE t ADD COLUMN c {ty} NOT NULL")).await;
         let shown = match ty {
             _ if ty.starts_with("BIT") || ty == "YEAR" => "c + 0",

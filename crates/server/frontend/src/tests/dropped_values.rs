@@ -158,6 +158,8 @@ async fn purge_says_why_a_job_has_nothing_to_purge() {
     assert_purge_fails(s, &job, 8295, "has been undone").await;
     assert_eq!(fails(s, "ALTER TABLE t MODIFY b INT").await, 1366);
     let job = last_job(s).await;
+    // The first purge erases the value that the job's error quotes.
+    assert_eq!(purge(s, &job).await, "successful");
     assert_purge_fails(s, &job, 8295, "failed").await;
     let job = change(s, "DROP TABLE t").await;
     ok(s, "RECOVER TABLE t").await;
@@ -213,8 +215,7 @@ async fn rebuild_erases_expired_values_once() {
         let job = change(s, "ANALYZE TABLE t").await;
         assert_eq!(change(s, rebuild).await, job, "{rebuild} has nothing to erase");
         let job = change_finally(s, "ALTER TABLE t DROP a").await;
-        ok(s, "ALTER TABLE t FORCE, ALGORITHM = INSTANT").await;
-        assert_eq!(warning_codes(s), [1618]);
+        assert_eq!(fails(s, "ALTER TABLE t FORCE, ALGORITHM = INSTANT").await, 1846);
         // The statistics have the values too.
         assert_eq!(occurrences(&node, "SECRET-A").await, 101);
         let rebuilt = change(s, rebuild).await;
@@ -411,5 +412,176 @@ async fn backup_contains_neither_retained_nor_expired_values() {
         ["SECRET-B|1000"]
     );
     other.stop().await;
+    node.stop().await;
+}
+
+/// Creates a table in which two rows have the marker `SECRET-A`, and returns a job that has failed on it.
+async fn quote_a_value(s: &mut SessionContext) -> String {
+    all(s, "DROP TABLE IF EXISTS t; CREATE TABLE t (id INT, a VARCHAR(9))").await;
+    ok(
+        s,
+        "INSERT INTO t VALUES (1, UPPER('secret-a')), (2, UPPER('secret-a'))",
+    )
+    .await;
+    assert_eq!(fails(s, "ALTER TABLE t MODIFY a INT").await, 1366);
+    assert_eq!(fails(s, "ALTER TABLE t ADD UNIQUE (a)").await, 1062);
+    assert_eq!(quotes(s).await, 4);
+    last_job(s).await
+}
+
+/// Returns the number of rows of `ddl_jobs` and `ddl_conflicts` that show the marker `SECRET-A`.
+async fn quotes(s: &mut SessionContext) -> usize {
+    let mut shown = rows(s, "SELECT ERROR FROM information_schema.ddl_jobs").await;
+    shown.extend(rows(s, "SELECT * FROM information_schema.ddl_conflicts").await);
+    shown.iter().filter(|row| row.contains("SECRET-A")).count()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_history_forgets_the_values_that_failed_jobs_have_quoted() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    for script in [
+        "ALTER TABLE t DROP a",
+        "DROP TABLE t",
+        "RENAME TABLE t TO u; ALTER TABLE u DROP a",
+    ] {
+        quote_a_value(s).await;
+        let job = change(s, script).await;
+        assert_eq!(purge(s, &job).await, "successful");
+        assert_eq!(quotes(s).await, 0, "{script}");
+    }
+    let failed = quote_a_value(s).await;
+    let unrelated = change(s, "ALTER TABLE u COMMENT 'x'").await;
+    assert_eq!(purge(s, &unrelated).await, "successful");
+    assert_eq!(quotes(s).await, 4);
+    assert_eq!(purge(s, &failed).await, "successful");
+    assert_eq!(quotes(s).await, 0);
+    assert_purge_fails(s, &failed, 8295, "retains nothing").await;
+
+    quote_a_value(s).await;
+    change_finally(s, "ALTER TABLE t DROP a; OPTIMIZE TABLE t").await;
+    assert_eq!(quotes(s).await, 0);
+
+    quote_a_value(s).await;
+    let (ddl, now_ms) = (
+        &node.engine.ddl,
+        node.engine.store.timestamp().await.unwrap().millis(),
+    );
+    let first = ddl
+        .erase_expired_values(0, now_ms + 23 * 3_600_000)
+        .await
+        .unwrap();
+    assert_eq!(quotes(s).await, 4);
+    ddl.erase_expired_values(first, now_ms + 25 * 3_600_000)
+        .await
+        .unwrap();
+    assert_eq!(quotes(s).await, 0);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rebuild_erases_values_from_the_row_keys() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    let partitioned = "PARTITION BY HASH (n) PARTITIONS 3";
+    for (key, options, changes, rebuild) in [
+        (", PRIMARY KEY (a)", "", "DROP a", "OPTIMIZE TABLE t"),
+        (
+            ", PRIMARY KEY (a, n)",
+            partitioned,
+            "DROP PRIMARY KEY, DROP a",
+            "OPTIMIZE TABLE t",
+        ),
+        (
+            "",
+            partitioned,
+            "ORDER BY a; ALTER TABLE t DROP a",
+            "ALTER TABLE t FORCE",
+        ),
+        (
+            "",
+            "",
+            "ORDER BY a; ALTER TABLE t DROP a",
+            "ALTER TABLE t FORCE, COMMENT 'x'",
+        ),
+    ] {
+        let script = format!(
+            "CREATE TABLE t (n INT, a VARCHAR(9) COLLATE utf8mb4_bin, id INT AUTO_INCREMENT, KEY (id), UNIQUE (n) {key}) {options};
+             INSERT INTO t (n, a) VALUES (1, UPPER('secret-3')), (2, UPPER('secret-2')), (3, UPPER('secret-1')), (4, '');
+             DELETE FROM t WHERE n = 4; ALTER TABLE t {changes}"
+        );
+        change_finally(s, &script).await;
+        let order = rows(s, "SELECT n, id FROM t USE INDEX ()").await;
+        assert_ne!(occurrences(&node, "SECRET-").await, 0);
+        ok(s, "EXPLAIN ALTER TABLE t FORCE").await;
+        let rebuilt = change(s, rebuild).await;
+        wait_until_erased(&node, "SECRET-").await;
+        assert_eq!(rows(s, "SELECT n, id FROM t USE INDEX ()").await, order);
+        assert_eq!(change(s, "OPTIMIZE TABLE t").await, rebuilt);
+        all(s, "INSERT INTO t (n) VALUES (5), (6), (7); ADMIN CHECK TABLE t").await;
+        assert_eq!(
+            rows(s, "SELECT COUNT(*) FROM t WHERE n < 4 OR id > 4").await,
+            ["6"]
+        );
+        change_finally(s, "DROP TABLE t").await;
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rebuild_with_new_row_keys_keeps_concurrent_writes_and_can_be_cancelled() {
+    let (node, gate) = gated_node().await;
+    let (s, writer) = (&mut node.session(), &mut node.session());
+    create(s, "PRIMARY KEY", "").await;
+    change_finally(s, "ALTER TABLE t DROP id").await;
+    ok(s, "SET GLOBAL ilmenite_ddl_async = ON").await;
+    let mut count = 100;
+    for cancels in [true, false] {
+        let mut job = String::new();
+        let meanwhile = async {
+            let writes = "INSERT INTO t (n) VALUES (0), (0); UPDATE t SET n = n + 1 WHERE n < 9;
+                DELETE FROM t WHERE n > 50 LIMIT 1";
+            all(writer, writes).await;
+            job = rows(writer, "SELECT MAX(JOB_ID) FROM information_schema.ddl_jobs")
+                .await
+                .concat();
+            if cancels {
+                ok(writer, &format!("ADMIN CANCEL DDL JOBS {job}")).await;
+            }
+        };
+        hold_at_first_scan(&node, &gate, "ALTER TABLE t FORCE", meanwhile).await;
+        let outcome = rows(writer, &format!("ADMIN WAIT FOR DDL JOBS {job}"))
+            .await
+            .concat();
+        assert_eq!(outcome.contains("successful"), !cancels, "{outcome}");
+        all(writer, "INSERT INTO t (n) VALUES (0); ADMIN CHECK TABLE t").await;
+        count += 2;
+        assert_eq!(rows(writer, "SELECT COUNT(*) FROM t").await, [count.to_string()]);
+        let view = node.engine.catalog.view();
+        let table = view.table("test", "t").unwrap();
+        assert_eq!((table.keyed_row_ids, table.columns.len()), (cancels, 3));
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_purge_reaches_a_table_that_was_dropped_since() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    create(s, "PRIMARY KEY", "").await;
+    let column = change(s, "ALTER TABLE t DROP a").await;
+    let index = change(
+        s,
+        "ALTER TABLE t ADD KEY on_b (b(8)); ALTER TABLE t DROP KEY on_b",
+    )
+    .await;
+    ok(s, "DROP TABLE t").await;
+    for job in [&column, &index] {
+        assert_eq!(purge(s, job).await, "successful");
+    }
+    all(s, "RECOVER TABLE t; OPTIMIZE TABLE t; ADMIN CHECK TABLE t").await;
+    assert_eq!(occurrences(&node, "SECRET-A").await, 0);
+    change_finally(s, "UPDATE t SET b = NULL").await;
+    wait_until_erased(&node, "SECRET-B").await;
     node.stop().await;
 }

@@ -34,6 +34,8 @@ fn table(text: &str) -> TableInfo {
         dates: DateFlags::STRICT,
         now: jiff::Timestamp::UNIX_EPOCH,
         time_zone: &TimeZone::UTC,
+        expression_zone: None,
+        is_replicating: false,
         clustered_index: "ON",
         require_primary_key: false,
         generate_primary_key: false,

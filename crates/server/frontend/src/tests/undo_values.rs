@@ -392,8 +392,8 @@ async fn an_undo_leaves_no_orphan() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long tier: needs more rows than an undo validates under its lock"]
-async fn long_tier_an_undo_validates_a_large_child_before_its_lock() {
+#[ignore = "long tier: needs many rows"]
+async fn long_tier_an_undo_validates_all_rows_of_a_large_child() {
     let node = Node::open().await;
     let a = &mut node.session();
     ok(a, "ALTER DATABASE test COLLATE utf8mb4_bin").await;
@@ -413,11 +413,7 @@ async fn long_tier_an_undo_validates_a_large_child_before_its_lock() {
     assert!(refused.contains("'ABC' would have no parent"), "{refused}");
     ok(a, "DELETE FROM t WHERE id = 200000").await;
     assert_eq!(undo_of(a, &parent).await, "successful");
-    let warnings = rows(a, "SHOW WARNINGS").await.concat();
-    assert!(
-        warnings.contains("too large to validate under a lock"),
-        "{warnings}"
-    );
+    assert!(rows(a, "SHOW WARNINGS").await.is_empty());
     node.stop().await;
 }
 

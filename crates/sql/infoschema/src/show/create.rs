@@ -8,6 +8,7 @@ use ilmenite_catalog::{
 };
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{PRE_SPLIT_REGIONS, SHOWN_TABLE_OPTIONS, TableName};
+use ilmenite_parser::{split_time_zone, with_time_zone};
 use ilmenite_plan::{Privilege, virtual_schema};
 use ilmenite_session::SessionContext;
 use ilmenite_session::rowset::RowSet;
@@ -444,7 +445,9 @@ pub fn key_line(key: &Key<'_>) -> String {
         let _ = write!(line, " COMMENT {}", quoted(key.comment));
     }
     if !key.condition.is_empty() {
-        let _ = write!(line, " /*T![partial_index] WHERE {} */", key.condition);
+        // Comments cannot be nested.
+        let (condition, zone) = split_time_zone(key.condition);
+        line += &with_time_zone(&format!(" /*T![partial_index] WHERE {condition} */"), zone);
     }
     if key.primary && !key.clustered {
         line.push_str(" /*T![clustered_index] NONCLUSTERED */");

@@ -4,7 +4,7 @@ use ilmenite_auth::quote::{identifier, quoted};
 use ilmenite_catalog::{Name, PartitionDefinition, PartitionInfo, PartitionKind};
 
 use crate::keywords::is_keyword;
-use crate::partitions::listed_values;
+use crate::partitions::{listed_values, literals};
 
 /// Returns the PARTITION BY clause of SHOW CREATE TABLE, wrapped in MySQL's version comment.
 pub(super) fn partition_clause(partition: &PartitionInfo) -> String {
@@ -23,7 +23,13 @@ pub fn partition_by(partition: &PartitionInfo) -> String {
         false => partition.columns.iter().map(bare).collect(),
     };
     let by = match partition.kind {
-        PartitionKind::Key => format!("KEY ({})", names.join(",")),
+        PartitionKind::Key => match partition
+            .placement
+            .is_some_and(|placement| placement.is_algorithm_1)
+        {
+            true => format!("KEY ALGORITHM = 1 ({})", names.join(",")),
+            false => format!("KEY ({})", names.join(",")),
+        },
         kind if by_columns => format!("{}  COLUMNS({})", kind.as_str(), names.join(",")),
         kind => format!("{} ({})", kind.as_str(), partition.expression),
     };
@@ -43,14 +49,15 @@ pub fn partition_by(partition: &PartitionInfo) -> String {
             .collect();
         format!("\n({})", definitions.join(",\n "))
     };
-    format!("PARTITION BY {by}{partitions}")
+    let linear = if partition.is_linear() { "LINEAR " } else { "" };
+    format!("PARTITION BY {linear}{by}{partitions}")
 }
 
 /// Returns one partition's definition. `by_columns` is true for RANGE COLUMNS and LIST COLUMNS.
 pub fn partition_definition(one: &PartitionDefinition, by_columns: bool) -> String {
     let mut text = format!("PARTITION {}", bare(&one.name));
     if !one.less_than.is_empty() {
-        let ends = one.less_than.join(",");
+        let ends = literals(&one.less_than);
         text += &match by_columns || ends != "MAXVALUE" {
             true => format!(" VALUES LESS THAN ({ends})"),
             false => " VALUES LESS THAN MAXVALUE".to_owned(),

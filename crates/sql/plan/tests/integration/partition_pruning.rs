@@ -48,6 +48,7 @@ impl PartitionedTable {
             num: definitions.len() as u64,
             definitions,
             exchanged: false,
+            placement: None,
             compiled: Default::default(),
             unknown: Default::default(),
         }));

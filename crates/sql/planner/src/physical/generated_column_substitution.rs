@@ -6,8 +6,7 @@ use ilmenite_catalog::{ColumnInfo, IndexInfo, SchemaState, TableInfo};
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, EvalContext, Expr, Op};
 use ilmenite_table::{ExprOwner, TableExpr};
-use ilmenite_types::{Datum, TypeCode};
-use jiff::tz::TimeZone;
+use ilmenite_types::{Datum, TypeCode, is_utc, portable_zone_name};
 
 use super::Planner;
 use crate::condition::split_and;
@@ -190,6 +189,10 @@ fn past_collate(expr: &Expr) -> &Expr {
 pub(super) fn is_same(planner: &Planner<'_>, source: usize, indexed: &Expr, expr: &Expr) -> bool {
     let types = (indexed.field_type(), expr.field_type());
     let (indexed, expr) = (past_collate(indexed), past_collate(expr));
+    if let Some((column, zone)) = indexed.as_local_time() {
+        return is_same_column(planner, source, column, expr)
+            && *zone == Datum::text(portable_zone_name(&planner.env.eval.time_zone));
+    }
     match (&indexed.op, &expr.op) {
         (Op::Column { .. }, _) => {
             is_same_column(planner, source, indexed, expr)
@@ -217,10 +220,4 @@ pub(super) fn is_same(planner: &Planner<'_>, source: usize, indexed: &Expr, expr
 fn is_same_column(planner: &Planner<'_>, source: usize, indexed: &Expr, expr: &Expr) -> bool {
     matches!((&indexed.op, &expr.op), (Op::Column { slot: column, .. }, Op::Column { slot, .. })
         if planner.block.owner(*slot) == Some((source, *column)))
-}
-
-/// Returns whether the zone is UTC, in which index expressions evaluate TIMESTAMP values.
-fn is_utc(zone: &TimeZone) -> bool {
-    let epoch = jiff::Timestamp::UNIX_EPOCH;
-    zone.to_offset(epoch).is_zero() && zone.following(epoch).next().is_none()
 }

@@ -141,8 +141,8 @@ pub(super) async fn check_floats(
     Ok(())
 }
 
-/// Reports the expressions that depend on the time zone. MySQL evaluates them in the session's zone, and this
-/// server in UTC.
+/// Reports the expressions that depend on the time zone. MySQL evaluates them in the session's zone, and a
+/// migration defines them in UTC, in which it copies and verifies the rows.
 pub(super) async fn check_expressions(
     job: &JobContext,
     source: &mut Conn,
@@ -160,7 +160,7 @@ pub(super) async fn check_expressions(
     };
     for object in dependent {
         let message = format!(
-            "the expression of {object} depends on the time zone, and Ilmenite evaluates it in UTC, so {sessions} \
+            "the expression of {object} depends on the time zone, and its copy is evaluated in UTC, so {sessions} \
              would get other results here; on the source, base it on a DATETIME column, or replace it with a trigger"
         );
         findings.add(severity, table, message);

@@ -134,7 +134,7 @@ async fn describe_partitions(
          ORDER BY PARTITION_ORDINAL_POSITION"
     );
     for row in sides.rows(side, &sql).await? {
-        // This server accepts LINEAR, but has only one way to place rows.
+        // A table that was copied before cluster version 8 lacks LINEAR.
         let method = text(&row[1]).replace("LINEAR ", "");
         let mut values: Vec<String> = list(&tokenize(&text(&row[2])))
             .into_iter()

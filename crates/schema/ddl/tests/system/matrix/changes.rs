@@ -89,6 +89,7 @@ pub(super) fn computed() -> Vec<AlterAction> {
         columns: Vec::new(),
         enforced: true,
         in_column: false,
+        validates_strictly: false,
         condition: "s > 0".into(),
         state: SchemaState::None,
     };

@@ -32,6 +32,7 @@ pub(super) async fn prepare(node: &Node, kind: Kind) -> RowsBefore {
         definitions: vec![PartitionDefinition::named("p0")],
         num: 1,
         exchanged: false,
+        placement: None,
         compiled: Default::default(),
         unknown: Default::default(),
     }));

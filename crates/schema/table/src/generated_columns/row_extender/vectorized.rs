@@ -138,11 +138,9 @@ impl RowExtender {
             chunk.batch.columns[column.position] = Some(values);
         }
         for (index, condition) in &plan.conditions {
-            let mut reads = Vec::new();
-            condition.slots(&mut reads);
             for (at, excluded) in excluded.iter_mut().enumerate() {
-                chunk.load_row(at, &reads, &mut row);
-                if condition.eval_bool(&row, &plan.context)? != Some(true) {
+                chunk.load_row(at, &condition.reads, &mut row);
+                if condition.holds(&row, &plan.context)? != Some(true) {
                     excluded.insert(*index);
                 }
             }
@@ -165,6 +163,7 @@ impl RowExtenderState {
         let has_special_rules = self.plan.retained[at].is_some()
             || (column.is_shadow && self.has_special_shadow_rows(column, chunk))
             || column.truncating_context.is_some()
+            || column.zone.is_some()
             || column.requires_member_names;
         if has_special_rules || !column.value.is_bounded_by_its_columns() {
             return None;
