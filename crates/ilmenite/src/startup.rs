@@ -147,8 +147,10 @@ pub(crate) async fn open_engine(
     is_replicated: bool,
     data_dir: PathBuf,
 ) -> Result<Arc<NodeServices>, String> {
-    let initialized = ilmenite_catalog::bootstrap_with(&store, store_defaults::of(args)).await;
-    initialized.map_err(|e| e.to_string())?;
+    if role == NodeRole::Sql {
+        let initialized = ilmenite_catalog::bootstrap_with(&store, store_defaults::of(args)).await;
+        initialized.map_err(|e| e.to_string())?;
+    }
     let url = args.store();
     let mut config = NodeServicesConfig::new(store, data_dir);
     config.forwards_ids = !config.store.exclusive();
