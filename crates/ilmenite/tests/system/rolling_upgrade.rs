@@ -13,8 +13,8 @@ use crate::support::{Server, admin_check, code, connect_as, job, number, refused
 
 /// The statements that need the newest cluster version. A change that adds a version replaces them.
 const NEW_FEATURES: [&str; 3] = [
-    "CREATE TABLE visits (at TIMESTAMP, day DATE AS (DATE(at) USING TIME ZONE '+09:00'))",
-    "CREATE TABLE spread PARTITION BY LINEAR HASH (a) PARTITIONS 3 SELECT 1 AS a",
+    "CREATE TABLE visits (day DATE AS (FROM_UNIXTIME(at) USING TIME ZONE '+09:00')) SELECT 1 AS at",
+    "CREATE TABLE spread (a INT) PARTITION BY LINEAR HASH (a) PARTITIONS 3",
     "ALTER TABLE plain ADD CHECK (HOUR(FROM_UNIXTIME(a)) < 18 USING TIME ZONE '+09:00')",
 ];
 const ROWS: i64 = 20_000;

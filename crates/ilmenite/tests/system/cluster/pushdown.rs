@@ -22,7 +22,8 @@ struct Pair {
 
 impl Pair {
     async fn start(store_args: &[&str]) -> Pair {
-        let cluster = Cluster::start(1, store_args, &[]).await;
+        // The coprocessor compares no strings in the default collation.
+        let cluster = Cluster::start(1, store_args, &["--default-collation", "utf8mb4_bin"]).await;
         let (on, mut off) = (cluster.nodes[0].connect().await, cluster.nodes[0].connect().await);
         run(&mut off, "SET ilmenite_enable_pushdown = OFF").await;
         // New statistics could change the plan between the two runs of a query.

@@ -235,6 +235,12 @@ async fn old_server_that_was_reopened_manually_is_the_only_writable_one() {
     let mut pair = ServerPair::start(&[]).await;
     let old = &mut pair.connect_mysql().await;
     run(old, &format!("{SHOP}; {EVENT}")).await;
+    // The cut-over adopts the source's value, and its reversal must restore this one.
+    run(
+        &mut pair.ilmenite.connect().await,
+        "SET GLOBAL collation_server = utf8mb4_bin",
+    )
+    .await;
     pair.migrate(FOLLOW, 0).await;
     let plan = pair.migrate(&["cut-over"], 1).await;
     for point in ["migrate::cut_over::closed", "migrate::cut_over::opening"] {

@@ -131,7 +131,7 @@ async fn local_indexes_make_way_for_the_source_and_builds_do_not_hold_up_rows() 
     follow(replica, source.address().port()).await;
     run(
         conn,
-        "CREATE TABLE t (id INT PRIMARY KEY, a INT, s VARCHAR(9), x VARCHAR(9), KEY theirs (a))",
+        "CREATE TABLE t (id INT PRIMARY KEY, a INT, s VARCHAR(9) BINARY, x VARCHAR(9), KEY theirs (a))",
     )
     .await;
     run(conn, "INSERT INTO t VALUES (1, 1, 'a', 'x'), (2, 2, 'A', 'y')").await;
