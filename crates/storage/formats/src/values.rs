@@ -131,6 +131,7 @@ enum ColumnKind {
     Number,
     Date,
     Time,
+    Year,
     /// BINARY(16) or VARBINARY(16).
     Uuid,
     /// The field has the bytes of this character set, instead of UTF-8.
@@ -161,7 +162,8 @@ impl FieldInterpreter {
             TypeCode::Tiny => ColumnKind::Boolean,
             TypeCode::Bit if column.flen <= 1 => ColumnKind::Flag,
             TypeCode::Duration => ColumnKind::Time,
-            TypeCode::Year | TypeCode::Bit | TypeCode::Json => ColumnKind::Other,
+            TypeCode::Year => ColumnKind::Year,
+            TypeCode::Bit | TypeCode::Json => ColumnKind::Other,
             _ if column.is_integer() => ColumnKind::Integer,
             _ if is_numeric(column) => ColumnKind::Number,
             _ if column.is_time() => ColumnKind::Date,
@@ -237,7 +239,12 @@ impl FieldInterpreter {
             _ if is_blank && self.accepts_null => Interpretation::Rewritten(Datum::Null),
             // MySQL's rules reject an empty value for the other types.
             ColumnKind::Time if is_blank => Interpretation::Refused(EMPTY),
-            ColumnKind::Verbatim | ColumnKind::Other => Interpretation::Unchanged,
+            ColumnKind::Year if matches!(text, [b'0'..=b'9'] | [b'0'..=b'9', b'0'..=b'9']) => {
+                Interpretation::Refused(
+                    "lacks its century; write four digits, or convert it with a SET clause",
+                )
+            }
+            ColumnKind::Verbatim | ColumnKind::Other | ColumnKind::Year => Interpretation::Unchanged,
             ColumnKind::Encoded(charset) => {
                 rewritten(Some(Datum::Bytes(charset.decode(field).into_owned().into())))
             }
@@ -272,6 +279,11 @@ impl FieldInterpreter {
         let is_grouped = |has_comma| numbers::split(text, has_comma).is_some_and(|number| number.groups > 1);
         if parsed.complete && parsed.value.truncate_to(0) != parsed.value {
             Interpretation::Refused(FRACTION)
+        } else if numbers::is_abbreviated(number) {
+            Interpretation::Refused(
+                "has probably lost its last digits in a spreadsheet; save the column as text, or convert it with a \
+                 SET clause",
+            )
         } else if !self.notation.is_decimal_specified && is_grouped(!self.notation.has_decimal_comma) {
             Interpretation::Refused(
                 "can have a decimal separator or a thousands separator; specify decimal_separator",

@@ -82,6 +82,73 @@ fn check_sums(dir: &Path) {
     assert_eq!(std::fs::read_to_string(dir.join("SHA256SUMS")).unwrap(), expected);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn exported_rows_that_look_like_a_header_are_not_lost() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    for (columns, values, writing, reading) in [
+        ("a TEXT", "('sep=;'), ('x')", "", ""),
+        (
+            "a TEXT, b TEXT",
+            "('a', 'b'), ('x', 'y')",
+            "WITH header",
+            "WITH header",
+        ),
+        (
+            "a TEXT, b TEXT",
+            "('a', 'b'), ('x', 'y')",
+            "",
+            "WITH skip_rows = 0",
+        ),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        ok(s, &format!("CREATE TABLE t ({columns})")).await;
+        ok(s, &format!("INSERT INTO t VALUES {values}")).await;
+        let expected = rows(s, "SELECT * FROM t ORDER BY a").await;
+        ok(s, &format!("EXPORT TABLE t TO {} {writing}", uri(dir.path(), ""))).await;
+        ok(s, "TRUNCATE t").await;
+        let import = format!("IMPORT INTO t FROM {}", uri(dir.path(), "test.t.0*"));
+        if !reading.is_empty() {
+            assert_eq!(fails(s, &import).await, 8160, "{values}");
+        }
+        ok(s, &format!("{import} {reading}")).await;
+        assert_eq!(rows(s, "SELECT * FROM t ORDER BY a").await, expected);
+        ok(s, "DROP TABLE t").await;
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn both_occurrences_of_a_repeated_hour_round_trip() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    ok(s, "SET time_zone = 'Europe/Berlin'").await;
+    ok(s, "CREATE TABLE t (id INT PRIMARY KEY, at TIMESTAMP)").await;
+    ok(
+        s,
+        "INSERT INTO t VALUES (1, '2024-10-27 00:30:00+00:00'), (2, '2024-10-27 01:30:00+00:00')",
+    )
+    .await;
+    for format in ["csv", "sql"] {
+        let dir = tempfile::tempdir().unwrap();
+        ok(
+            s,
+            &format!("EXPORT TABLE t TO {} FORMAT '{format}'", uri(dir.path(), "")),
+        )
+        .await;
+        ok(s, "CREATE TABLE back LIKE t").await;
+        ok(
+            s,
+            &format!("IMPORT INTO back FROM {}", uri(dir.path(), "test.t.0*")),
+        )
+        .await;
+        let instants = rows(s, "SELECT UNIX_TIMESTAMP(at) FROM back ORDER BY id").await;
+        assert_eq!(instants, ["1729989000", "1729992600"], "{format}");
+        ok(s, "DROP TABLE back").await;
+    }
+    node.stop().await;
+}
+
 /// Every column type must survive an export and import in every format. This guards against unreadable
 /// decimals and dates in Parquet, and against confusing NULL with the empty string in CSV.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

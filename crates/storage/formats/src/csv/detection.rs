@@ -49,6 +49,7 @@ impl ImportDialect {
             dialect: ImportDialect::specified(options),
         };
         let (stem, extension) = name.rsplit_once('.').unwrap_or_default();
+        detector.dialect.is_export = is_named_like_export(stem);
         if options.separator.is_none() {
             detector.choose_separator(extension)?;
         }
@@ -56,7 +57,9 @@ impl ImportDialect {
             detector.check_quote()?;
         }
         detector.choose_padding()?;
-        if options.escape.is_none() && detector.is_export(stem) {
+        // A file in RFC 4180 format has no escapes, and may come from another program.
+        detector.dialect.is_export &= !detector.ends_lines_with_crlf();
+        if options.escape.is_none() && detector.dialect.is_export {
             detector.dialect.backslashes = Backslashes::Escapes;
         }
         if detector.is_escape_open() {
@@ -66,6 +69,12 @@ impl ImportDialect {
         detector.choose_notation(&layout);
         Ok((detector.dialect, layout))
     }
+}
+
+/// Returns whether a file is named like a file of `EXPORT`, as in `shop.orders.0000000000000`.
+fn is_named_like_export(stem: &str) -> bool {
+    let number = stem.rsplit_once('.').map_or("", |(_, number)| number);
+    number.len() >= 9 && number.starts_with('0') && number.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 impl Detector<'_> {
@@ -87,7 +96,11 @@ impl Detector<'_> {
     }
 
     fn choose_separator(&mut self, extension: &str) -> Result<()> {
-        if let Some(declared) = self.sample.declared_separator() {
+        if let Some(declared) = self
+            .sample
+            .declared_separator()
+            .filter(|_| !self.dialect.is_export)
+        {
             self.dialect.separator = char::from(declared).into();
             return Ok(());
         }
@@ -268,20 +281,11 @@ impl Detector<'_> {
         Ok(())
     }
 
-    /// Returns whether the file is named like a file of `EXPORT`, as in `shop.orders.0000000000000`, and is not in
-    /// RFC 4180 format. Such a file has escapes.
-    fn is_export(&self, stem: &str) -> bool {
-        let number = stem.rsplit_once('.').map_or("", |(_, number)| number);
-        let is_numbered =
-            number.len() >= 9 && number.starts_with('0') && number.bytes().all(|byte| byte.is_ascii_digit());
-        let ends_with_crlf =
-            |record: &SampleRecord| self.sample.text[record.range.clone()].ends_with(b"\r\n");
-        is_numbered
-            && !self
-                .head(&self.dialect)
-                .records
-                .first()
-                .is_some_and(ends_with_crlf)
+    fn ends_lines_with_crlf(&self) -> bool {
+        let head = self.head(&self.dialect);
+        head.records
+            .first()
+            .is_some_and(|first| self.sample.text[first.range.clone()].ends_with(b"\r\n"))
     }
 
     fn choose_escape(&mut self) -> Result<()> {

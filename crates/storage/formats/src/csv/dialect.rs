@@ -35,6 +35,9 @@ pub struct ImportDialect {
     pub(super) null: Option<String>,
     /// Whether spaces follow each separator.
     pub(super) is_padded: bool,
+    /// Whether the files are from `EXPORT`, which writes nothing but rows and an optional header.
+    #[serde(default)]
+    pub(super) is_export: bool,
     pub notation: ValueNotation,
     /// The assumptions that detection has made, to be reported as warnings.
     pub notices: Vec<String>,
@@ -58,6 +61,7 @@ impl ImportDialect {
             line_end: options.line_end.clone(),
             null: options.null.clone(),
             is_padded: false,
+            is_export: false,
             notation: options.notation(),
             notices: Vec::new(),
         }

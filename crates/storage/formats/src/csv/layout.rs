@@ -1,5 +1,6 @@
 //! Finds the title rows and the header of a CSV file, and matches the header with the table's columns.
 
+use ilmenite_types::FieldType;
 use serde::{Deserialize, Serialize};
 
 use super::dialect::{ImportDialect, ImportOptions};
@@ -50,6 +51,18 @@ impl CsvLayout {
         }
         if let Some(at) = head.header {
             let header = &head.records[at];
+            let is_text = |at: usize| {
+                targets
+                    .type_of(&layout.mapping, at)
+                    .is_some_and(FieldType::is_string)
+            };
+            if dialect.is_export
+                && !options.header
+                && options.skip_rows.is_none()
+                && (0..header.width()).all(is_text)
+            {
+                return Err(could_be_row(sample, header));
+            }
             let lines_to = |end| sample.line_ends(&syntax).take_while(|at| *at < end).count() as u64 + 1;
             layout.skip_lines = layout.skip_lines.max(lines_to(header.range.end));
             // A nameless last column counts only if it has values.
@@ -81,11 +94,7 @@ impl CsvLayout {
             && options.skip_rows.is_none()
             && !matched_names(first, targets).is_empty()
         {
-            return Err(Error(format!(
-                "the first line '{}' contains a column name, but could be a row; add WITH header if it is a \
-                 header, and otherwise skip_rows = 0",
-                excerpt(sample.text[first.range.clone()].trim_ascii_end())
-            )));
+            return Err(could_be_row(sample, first));
         } else if options.skip_rows.is_none() && head.has_words_above_values(targets) {
             return Err(Error(format!(
                 "the first line '{}' has words where the other lines have numbers or dates; add WITH header if it \
@@ -110,6 +119,14 @@ impl CsvLayout {
     }
 }
 
+fn could_be_row(sample: &TextSample, first: &SampleRecord) -> Error {
+    Error(format!(
+        "the first line '{}' contains a column name, but could be a row; add WITH header if it is a header, and \
+         otherwise skip_rows = 0",
+        excerpt(sample.text[first.range.clone()].trim_ascii_end())
+    ))
+}
+
 /// The first records of a file, and the position of the header among them.
 pub(super) struct FileHead {
     pub records: Vec<SampleRecord>,
@@ -131,7 +148,7 @@ impl FileHead {
         targets: &ImportTargets,
     ) -> FileHead {
         let syntax = dialect.syntax();
-        let declared = u64::from(sample.declared_separator().is_some());
+        let declared = u64::from(!dialect.is_export && sample.declared_separator().is_some());
         let skip_lines = options
             .skip_rows
             .map_or(declared, |rows| if rows == 0 { 0 } else { rows.max(declared) });

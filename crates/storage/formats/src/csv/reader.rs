@@ -107,9 +107,9 @@ impl RecordReader {
         max_record_bytes: usize,
     ) -> Self {
         let syntax = dialect.syntax();
-        let header = match layout.fields {
-            1 => &[],
-            _ => layout.header_text.as_bytes(),
+        let header = match layout.fields == 1 || dialect.is_export {
+            true => &[],
+            false => layout.header_text.as_bytes(),
         };
         let mut unusual_starts = syntax.special;
         for byte in b" \t\x1aTG".iter().chain(header.first()) {

@@ -177,6 +177,15 @@ fn rewritten(text: Option<String>) -> Interpretation {
 pub(super) fn interpret_time(text: &[u8]) -> Interpretation {
     match text.last() {
         Some(b'M' | b'm') => rewritten(clock(text)),
+        // MySQL reads `1230` as 00:12:30, and a spreadsheet's `0.5` for noon as half a second.
+        _ if leading_digits(text).0.len() < 5
+            && text.iter().all(|byte| byte.is_ascii_digit() || *byte == b'.')
+            && text.iter().any(|byte| (b'1'..=b'9').contains(byte)) =>
+        {
+            Interpretation::Refused(
+                "is a number and not a time; write it with colons, or convert it with a SET clause",
+            )
+        }
         _ => Interpretation::Unchanged,
     }
 }

@@ -90,3 +90,15 @@ pub(crate) fn interpret_number(text: &[u8], notation: &ValueNotation) -> Interpr
     plain.extend_from_slice(number.exponent);
     Interpretation::Rewritten(Datum::Bytes(plain.into()))
 }
+
+/// Returns whether a number in MySQL's notation looks like `4.11111E+15`, a spreadsheet's display of an integer of 12 or
+/// more digits.
+pub(super) fn is_abbreviated(text: &[u8]) -> bool {
+    split(text, false).is_some_and(|number| {
+        let power = number
+            .exponent
+            .get(1..)
+            .and_then(|power| str::from_utf8(power).ok()?.parse::<usize>().ok());
+        (number.fraction.zip(power)).is_some_and(|(fraction, power)| power >= 11 && fraction.len() < power)
+    })
+}

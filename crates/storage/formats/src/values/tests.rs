@@ -42,6 +42,16 @@ fn separators_in_numbers_are_accepted_only_if_unambiguous() {
         &point,
         "1.234 -> ! | 12.0 -> = | 1.000 -> ! | 1.5E+01 -> 1.5E+01 | 15e-1 -> ! | true -> 1",
     );
+    check(
+        TypeCode::LongLong,
+        &point,
+        "4.11111E+15 -> ! | 1e+12 -> 1e+12 | 1.23456789012e11 -> 1.23456789012e11",
+    );
+    check(
+        TypeCode::Year,
+        &point,
+        "24 -> ! | 0 -> ! | 0000 -> = | 1970 -> = |  -> NULL",
+    );
     check(TypeCode::Tiny, &point, "FALSE -> 0 | t -> 1 | No -> 0 | 2 -> =");
     let mut comma = ValueNotation {
         has_decimal_comma: true,
@@ -74,7 +84,7 @@ fn dates_are_rewritten_only_if_their_order_is_certain() {
     check(
         TypeCode::Duration,
         &notation,
-        "1:05 PM -> 13:05:00 | 25:00:00 -> = |  -> NULL",
+        "1:05 PM -> 13:05:00 | 25:00:00 -> = | 123000 -> = | 0 -> = | 1230 -> ! | 0.5 -> ! |  -> NULL",
     );
     assert!(
         ["%d.%m", "%d.%m.%Q", "%d.%m.%Y%"]
