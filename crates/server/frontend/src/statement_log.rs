@@ -6,8 +6,8 @@ use std::borrow::Cow;
 use ilmenite_base::redact::redact_uri;
 use ilmenite_error::Result;
 use ilmenite_parser::{
-    Admin, Ddl, ExportSelection, ImportSource, ParsedStatement, ReplicaStatement, SetItem, SetScope,
-    Statement,
+    Admin, Ddl, ExportSelection, ImportSource, ParsedStatement, ReplicaStatement, SetExpr, SetItem, SetScope,
+    Statement, literal_value,
 };
 use ilmenite_session::SessionContext;
 
@@ -83,9 +83,14 @@ fn has_values(statement: &Statement) -> bool {
             matches!(import.source, ImportSource::Query(_)) || !import.load.assignments.is_empty()
         }
         Statement::Export(export) => matches!(export.of, ExportSelection::Query(_)),
-        Statement::Set(items) => items
-            .iter()
-            .any(|item| matches!(item, SetItem::UserVariable { .. })),
+        Statement::Set(items) => items.iter().any(|item| match item {
+            SetItem::Variable {
+                value: SetExpr::Expr(value),
+                ..
+            } => literal_value(value).is_none(),
+            item => matches!(item, SetItem::UserVariable { .. }),
+        }),
+        Statement::Kill { connection_id, .. } => literal_value(connection_id).is_none(),
         _ => false,
     }
 }
