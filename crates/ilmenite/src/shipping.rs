@@ -11,7 +11,7 @@ use clap::{Args, ValueEnum};
 use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
 use ilmenite_objstore::ObjectStorage;
-use ilmenite_objstore::uri::StorageUri;
+use ilmenite_objstore::uri::{Scheme, StorageUri};
 use ilmenite_server::{StatusPortConfig, StoreStatusServer};
 use ilmenite_session::secrets::KeyHandover;
 use ilmenite_ship::{Demotion, KeyTransfer, Leader, PreparedSwitchover, ShipOptions, Standby};
@@ -116,6 +116,12 @@ impl LogShippingArgs {
         self.ship_to
             .as_deref()
             .ok_or("the --ship* and --standby flags require --ship-to")
+    }
+
+    /// Returns the archive's directory, if it is on this machine.
+    pub(crate) fn directory(&self) -> Option<PathBuf> {
+        let uri = StorageUri::parse(self.ship_to.as_deref()?).ok()?;
+        (uri.scheme == Scheme::File).then(|| uri.prefix.into())
     }
 
     fn is_ending(&self) -> bool {

@@ -165,6 +165,7 @@ pub(crate) async fn open_engine(
     config.address = format!("{}:{port}", listen.host);
     config.spill_quota_bytes = args.tmp_storage_quota.map(|size| size.0);
     config.given.clone_from(&args.given);
+    config.shipped_log = args.shipping.directory();
     config.own_files.extend(args.tls_key.clone());
     config.own_files.extend(args.metrics_token_file.clone());
     if !url.contains("://") {

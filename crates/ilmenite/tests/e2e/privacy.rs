@@ -18,6 +18,7 @@ async fn log_has_no_literals_or_row_values() {
         "CREATE VIEW v AS SELECT SHA2(CONCAT(name, 'secret'), 256) FROM p",
         "IMPORT INTO q FROM (SELECT 'secret')",
         &export,
+        "SET GLOBAL max_connections = (SELECT MAX(500) FROM p WHERE name = 'secret')",
         r#"ADMIN APPLY FILE 'one.sql' FROM "UPDATE p SET card = 'secret'""#,
         "CREATE EVENT e ON SCHEDULE AT NOW() DO INSERT INTO p (id) SELECT name FROM p",
     ] {
@@ -30,6 +31,7 @@ async fn log_has_no_literals_or_row_values() {
     for sql in [
         "ALTER TABLE p ADD UNIQUE (name)",
         "ALTER TABLE p MODIFY name INT",
+        "KILL (SELECT MAX(999999) FROM p WHERE name = 'secret')",
         "BATCH LIMIT 1 UPDATE p SET card = name + 1",
         "IMPORT INTO p (id) FROM (SELECT name FROM p)",
     ] {
@@ -141,6 +143,31 @@ async fn statements_access_files_in_one_directory() {
         &format!("BACKUP DATABASE test TO 'file://{dir}/ilmenite-files/backup'"),
     )
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_restore_can_access_the_shipped_log_outside_that_directory() {
+    let archive = ilmenite_testkit::data_directory();
+    let uri = format!("file://{}", archive.path().display());
+    let mut server = Server::stopped(None, &["--ship-to", &uri, "--ship", "sync"]);
+    server.env_mut().clear();
+    server.restart().await;
+    let conn = &mut server.connect().await;
+    run(conn, "CREATE TABLE t SELECT 7 AS a").await;
+    run(
+        conn,
+        &format!("RESTORE TABLE test.t TO test.u FROM '{uri}' UNTIL END"),
+    )
+    .await;
+    assert_eq!(value(conn, "SELECT a FROM u").await, "7");
+    assert_eq!(
+        refused(conn, &format!("IMPORT INTO t FROM '{uri}/*'")).await,
+        1290
+    );
+    assert_eq!(
+        refused(conn, &format!("BACKUP DATABASE test TO '{uri}'")).await,
+        8124
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

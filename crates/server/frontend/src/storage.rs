@@ -30,7 +30,9 @@ pub(crate) async fn open_storage(
     let directory = (parsed.scheme == Scheme::File).then_some(&*parsed.prefix);
     for path in directory.into_iter().chain(parsed.get("credentials-file")) {
         ctx.check(Privilege::File, "", "")?;
-        if let Some(why) = ctx.engine.files.barred(Path::new(path)) {
+        let (files, path) = (&ctx.engine.files, Path::new(path));
+        let reads_own_log = purpose == StorageAccess::Read && files.shipped_log.as_deref() == Some(path);
+        if let Some(why) = files.barred(path).filter(|_| !reads_own_log) {
             return Err(refused(why));
         }
     }

@@ -9,6 +9,8 @@ pub struct FilePolicy {
     pub(crate) globals: Arc<Globals>,
     /// The server's own files and directories.
     pub(crate) own_files: Vec<PathBuf>,
+    /// The directory to which the server ships its log. RESTORE may read it wherever it is.
+    pub shipped_log: Option<PathBuf>,
 }
 
 impl FilePolicy {

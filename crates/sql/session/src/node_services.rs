@@ -88,6 +88,8 @@ pub struct NodeServicesConfig {
     /// Paths that statements may not access in addition to `data_dir`, such as the store's directory and the
     /// TLS key.
     pub own_files: Vec<PathBuf>,
+    /// See `FilePolicy::shipped_log`.
+    pub shipped_log: Option<PathBuf>,
     /// The values of system variables that can be set only at startup, such as `secure_file_priv`.
     pub fixed: Vec<(&'static str, String)>,
     /// The startup options of the process, for display to users.
@@ -115,6 +117,7 @@ impl NodeServicesConfig {
             data_dir,
             spill_quota_bytes: None,
             own_files: Vec::new(),
+            shipped_log: None,
             fixed: Vec::new(),
             given: Vec::new(),
             address: String::new(),
@@ -217,6 +220,7 @@ impl NodeServices {
             let files = Arc::new(FilePolicy {
                 globals: globals.clone(),
                 own_files,
+                shipped_log: config.shipped_log,
             });
             std::fs::create_dir_all(&spill_dir)
                 .and_then(|()| crate::scratch::remove_left(&spill_dir))

@@ -196,6 +196,7 @@ mod tests {
             Arc::new(FilePolicy {
                 globals,
                 own_files: Vec::new(),
+                shipped_log: None,
             }),
             Arc::default(),
         );
