@@ -1,8 +1,8 @@
 //! Adapts tables and databases that RESTORE or FLASHBACK brings back under another name.
 //!
 //! - [`rename_database`] makes a database's objects refer to its new name.
-//! - [`detach_database`] and [`detach_table`] remove whatever would let a *copy* change, or block changes of,
-//!   objects outside it. They return a message for each removal.
+//! - [`detach_database`] and [`detach_table`] remove the links through which a *copy* could change
+//!   objects outside it, or block their changes. They return a message for each removal.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,10 +18,12 @@ use super::database_names::{StoredText, rename_in};
 use crate::TableName;
 
 /// The words without which a program changes nothing.
-const WRITES: [&str; 15] = [
-    "ALTER", "CALL", "CREATE", "DELETE", "DROP", "EXECUTE", "INSERT", "NEXT", "NEXTVAL", "PREPARE", "RENAME",
-    "REPLACE", "SETVAL", "TRUNCATE", "UPDATE",
+const PROGRAM_WRITES: &[&str] = &[
+    "ALTER", "CALL", "CREATE", "DELETE", "DROP", "EXECUTE", "GRANT", "INSERT", "NEXT", "NEXTVAL", "PREPARE",
+    "RENAME", "REPLACE", "REVOKE", "SETVAL", "TRUNCATE", "UPDATE",
 ];
+/// The words without which a query changes nothing, unless it calls a stored function.
+const QUERY_WRITES: &[&str] = &["NEXT", "NEXTVAL", "SETVAL"];
 
 /// The objects of one database that is not in the catalog yet.
 pub struct DatabaseObjects<'a> {
@@ -122,25 +124,24 @@ pub fn detach_table(database: &Name, table: &mut TableInfo) -> Vec<String> {
     messages
 }
 
-/// Detaches the database `to`, which is a copy of `from`, after [`rename_database`].
+/// Detaches the database `to`, which is a copy of `from`, after [`rename_database`]. Also returns the views that the
+/// caller must omit.
 pub fn detach_database(
     view: &SchemaView,
     objects: &mut DatabaseObjects<'_>,
     from: &Name,
     to: &Name,
-) -> Vec<String> {
+) -> (Vec<String>, Vec<Name>) {
     let others = view.schemas().map(|schema| &schema.name).chain([from]);
-    let mut bodies = objects.programs.iter().map(body);
     let mut surroundings = Surroundings {
         view,
         databases: others.filter(|name| name.lower != to.lower).collect(),
-        has_dynamic_sql: bodies.any(|body| body.has_keyword(&["PREPARE"])),
         omitted_routines: Vec::new(),
     };
-    let mut messages = Vec::new();
+    let (mut messages, mut omitted_views) = (Vec::new(), Vec::new());
     // Omitting a routine can make its callers useless too.
     while let Some((at, reason)) = (objects.programs.iter().enumerate())
-        .find_map(|(at, program)| Some((at, surroundings.danger(&body(program))?)))
+        .find_map(|(at, program)| Some((at, surroundings.danger(&body(program), PROGRAM_WRITES)?)))
     {
         let program = objects.programs.remove(at);
         messages.push(omitted(
@@ -173,7 +174,10 @@ pub fn detach_database(
             &is_outside,
         ));
         table.triggers.retain(|trigger| {
-            let reason = surroundings.danger(&StoredText::new(&trigger.body, trigger.context.sql_mode));
+            let reason = surroundings.danger(
+                &StoredText::new(&trigger.body, trigger.context.sql_mode),
+                PROGRAM_WRITES,
+            );
             messages.extend(
                 reason
                     .iter()
@@ -181,11 +185,14 @@ pub fn detach_database(
             );
             reason.is_none()
         });
-        let query = table
-            .view
-            .as_ref()
-            .map(|view| StoredText::new(&view.select, view.sql_mode));
-        if let Some(database) = query.and_then(|query| surroundings.named_by(&query).next()) {
+        let Some(view) = &table.view else {
+            continue;
+        };
+        let query = StoredText::new(&view.select, view.sql_mode);
+        if let Some(reason) = surroundings.danger(&query, QUERY_WRITES) {
+            messages.push(omitted("view", to, &table.name, &reason));
+            omitted_views.push(table.name.clone());
+        } else if let Some(database) = surroundings.named_by(&query).next() {
             messages.extend(make_read_only(
                 to,
                 table,
@@ -193,15 +200,13 @@ pub fn detach_database(
             ));
         }
     }
-    messages
+    (messages, omitted_views)
 }
 
 /// The databases outside a copy.
 struct Surroundings<'a> {
     view: &'a SchemaView,
     databases: Vec<&'a Name>,
-    /// Whether a program of the copy prepares statements, whose text any other program can supply.
-    has_dynamic_sql: bool,
     omitted_routines: Vec<Name>,
 }
 
@@ -212,24 +217,22 @@ impl<'a> Surroundings<'a> {
         databases.filter(move |database| !text.uses_of(database, &has_object).is_empty())
     }
 
-    /// Returns the reason why a program with this body must not be part of the copy.
-    fn danger(&self, body: &StoredText) -> Option<String> {
+    /// Returns the reason why a program or view with this body must not be part of the copy.
+    fn danger(&self, body: &StoredText, writes: &[&str]) -> Option<String> {
         if let Some(routine) = self.omitted_routines.iter().find(|routine| body.calls(routine)) {
             return Some(format!("it calls {routine}, which was omitted"));
         }
+        if body.prepares_statement() {
+            return Some("its dynamic SQL could change any database".into());
+        }
         let may_change = |database: &&Name| {
-            body.has_keyword(&WRITES)
+            body.has_keyword(writes)
                 || self
                     .view
                     .programs(&database.lower)
                     .any(|other| body.calls(other.name()))
         };
-        let mut quoted = self
-            .databases
-            .iter()
-            .copied()
-            .filter(|name| self.has_dynamic_sql && body.quotes(name));
-        let database = self.named_by(body).find(may_change).or_else(|| quoted.next())?;
+        let database = self.named_by(body).find(may_change)?;
         Some(format!("it could change database {database}"))
     }
 }

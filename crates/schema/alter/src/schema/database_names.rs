@@ -5,7 +5,7 @@
 //! fail, whereas a missed database would let a copy change its original.
 
 use ilmenite_catalog::Name;
-use ilmenite_parser::{LexMode, SourceToken, SourceTokenKind, source_tokens};
+use ilmenite_parser::{LexMode, SourceToken, source_tokens};
 
 /// The words that no column name can follow.
 const BEFORE_OBJECTS: [&str; 8] = [
@@ -38,18 +38,8 @@ impl StoredText {
         (0..self.tokens.len()).any(|at| self.is_named(at, &name.lower) && self.is_call(at))
     }
 
-    /// Returns whether a string contains the word `name`, from which dynamic SQL could build a statement.
-    pub(super) fn quotes(&self, name: &Name) -> bool {
-        let is_word = |c: char| c.is_alphanumeric() || c == '_';
-        let strings = self
-            .tokens
-            .iter()
-            .filter(|token| token.kind == SourceTokenKind::String);
-        strings.map(|token| token.text.to_lowercase()).any(|text| {
-            text.match_indices(&name.lower).any(|(at, found)| {
-                !text[..at].ends_with(is_word) && !text[at + found.len()..].starts_with(is_word)
-            })
-        })
+    pub(super) fn prepares_statement(&self) -> bool {
+        (0..self.tokens.len()).any(|at| self.is(at, "PREPARE") && self.is(at + 2, "FROM"))
     }
 
     /// Returns the tokens that name `database`.
@@ -59,7 +49,8 @@ impl StoredText {
             ["new", "old"].contains(&&*database.lower) || named.iter().any(|at| !self.is(at + 1, "."));
         let qualifies_object = |at: usize| {
             let Some(object) = self.tokens.get(at + 2).filter(|token| token.is_name()) else {
-                return false;
+                // GRANT and REVOKE name a database as `ON name.*`.
+                return self.follows(at, "ON");
             };
             let object = object.text.to_lowercase();
             let is_certain = |at: &usize| {

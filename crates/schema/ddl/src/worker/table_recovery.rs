@@ -14,7 +14,9 @@ use ilmenite_alter::{
     DdlError, DdlStatement, InvolvedObject, JobId, JobWarning, NewDatabase, Result, TableName,
 };
 use ilmenite_base::ErrorClass;
-use ilmenite_catalog::{ForeignKeyTarget, Meta, Name, SchemaInfo, SchemaState, TableId, TableInfo};
+use ilmenite_catalog::{
+    ForeignKey, ForeignKeyTarget, IndexInfo, KeyPath, Meta, Name, SchemaInfo, SchemaState, TableId, TableInfo,
+};
 use ilmenite_error::Error;
 use ilmenite_store::rows::{ConditionalWrite, StoredMetadataRow, encode};
 use ilmenite_store::{Check, CommitOptions, KeyRange};
@@ -204,7 +206,9 @@ impl Step<'_> {
             };
             rename_database(self.names.view(), &mut all, name, &to);
             if self.names.schema(self.txn, name).await?.is_some() {
-                self.note_all(detach_database(self.names.view(), &mut all, name, &to));
+                let (messages, omitted) = detach_database(self.names.view(), &mut all, name, &to);
+                objects.retain(|object| !omitted.contains(&object.definition.name));
+                self.note_all(messages);
             }
         }
         if self.prepare_outside_keys(&to, &mut definitions).await? {
@@ -263,6 +267,7 @@ impl Step<'_> {
                 view.schema_of(parent.table).zip(view.table_by_id(parent.table))
             {
                 (key.ref_schema, key.ref_table) = (schema.name.clone(), table.name.clone());
+                follow_renamed_columns(key, table);
             }
         }
     }
@@ -468,5 +473,31 @@ impl Worker {
             }
         }
         Ok(())
+    }
+}
+
+/// Gives `key` the present names of its parent's columns, if the index in which it looked them up still exists.
+fn follow_renamed_columns(key: &mut ForeignKey, parent: &TableInfo) {
+    let columns = |index: &IndexInfo| {
+        Vec::from_iter(
+            index
+                .columns
+                .iter()
+                .map(|part| parent.columns[part.offset].name.clone()),
+        )
+    };
+    let present = match key.parent_key().path {
+        KeyPath::IntHandle => parent.handle_column().map(|column| vec![column.name.clone()]),
+        KeyPath::Clustered | KeyPath::ClusteredPrefix => parent
+            .primary_index()
+            .filter(|_| parent.has_clustered_key())
+            .map(columns),
+        KeyPath::Unique(id) | KeyPath::Index(id) => parent.index_by_id(id).map(columns),
+    };
+    if let Some(names) = present
+        .as_ref()
+        .and_then(|names| names.get(..key.ref_columns.len()))
+    {
+        key.ref_columns = names.to_vec();
     }
 }

@@ -40,7 +40,9 @@ pub(super) fn rename(ctx: &mut SessionContext, backup: &Backup, manifest: &mut M
         if from.lower != only.info.name.lower {
             let view = ctx.engine.catalog.view();
             rename_database(&view, &mut objects, &from, &only.info.name);
-            messages = detach_database(&view, &mut objects, &from, &only.info.name);
+            let omitted;
+            (messages, omitted) = detach_database(&view, &mut objects, &from, &only.info.name);
+            only.tables.retain(|table| !omitted.contains(&table.info.name));
         }
     }
     messages.into_iter().for_each(|message| warn(ctx, message));

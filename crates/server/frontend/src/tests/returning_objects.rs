@@ -49,7 +49,7 @@ const SHOP: &str = "CREATE DATABASE shop; CREATE DATABASE other; USE shop;
     CREATE PROCEDURE log_it() INSERT INTO other.audit VALUES (1);
     CREATE TRIGGER audits AFTER UPDATE ON orders FOR EACH ROW CALL log_it();
     CREATE PROCEDURE clear() UPDATE SHOP.stock SET shop.stock.n = 0;
-    CREATE PROCEDURE dynamic() BEGIN PREPARE s FROM 'DELETE FROM shop.stock'; EXECUTE s; END;
+    CREATE PROCEDURE dynamic() BEGIN SET @s = CONCAT('DELETE FROM sh', 'op.stock'); PREPARE s FROM @s; EXECUTE s; END;
     CREATE FUNCTION regions() RETURNS INT RETURN (SELECT COUNT(*) FROM other.region);
     CREATE EVENT sweep ON SCHEDULE EVERY 1 DAY STARTS '2037-01-01' DO DELETE FROM shop.stock;
     CREATE VIEW all_orders AS SELECT * FROM shop.orders;
@@ -115,6 +115,34 @@ async fn restored_copies_do_not_change_the_original() {
     .await;
     assert_eq!(sql(s, ORIGINAL).await, ["10|2|0|3|3"]);
     sql(s, "DELETE FROM orders; DELETE FROM other.region").await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copies_lack_views_that_change_other_databases() {
+    let (node, directory) = (Node::open().await, tempfile::tempdir().unwrap());
+    let (s, uri) = (&mut Session::internal(&node.engine), uri(&directory, "reports"));
+    let setup = format!(
+        "USE test; CREATE TABLE calls (n INT); CREATE SEQUENCE tickets;
+        CREATE FUNCTION counted() RETURNS INT DETERMINISTIC BEGIN INSERT INTO calls VALUES (1); RETURN 1; END;
+        CREATE DATABASE reports; USE reports; CREATE TABLE t (a INT);
+        CREATE VIEW calling AS SELECT test.counted(); CREATE VIEW counting AS SELECT NEXTVAL(test.tickets);
+        CREATE VIEW reading AS SELECT REPLACE(n, 1, 2) AS n FROM test.calls;
+        CREATE PROCEDURE lock_out() REVOKE ALL ON reports.* FROM app;
+        BACKUP DATABASE reports TO {uri}; RESTORE DATABASE reports TO restored FROM {uri};
+        DROP DATABASE reports; CREATE DATABASE reports; FLASHBACK DATABASE reports TO recovered"
+    );
+    sql(s, &setup).await;
+    for copy in ["restored", "recovered"] {
+        assert_eq!(
+            sql(s, &format!("SHOW TABLES FROM {copy}")).await,
+            ["reading", "t"]
+        );
+        let body = sql(s, &format!("SHOW CREATE PROCEDURE {copy}.lock_out"))
+            .await
+            .concat();
+        assert!(body.contains(&format!("ON `{copy}`.*")), "{body}");
+    }
     node.stop().await;
 }
 
@@ -280,7 +308,19 @@ async fn recovered_foreign_key_follows_later_changes_of_its_parent() {
         "{shown}"
     );
 
-    sql(s, "DROP TABLE d.c; ALTER TABLE q RENAME COLUMN id TO other").await;
+    sql(
+        s,
+        "DROP TABLE d.c; ALTER TABLE q RENAME COLUMN id TO other, ADD id INT UNIQUE; RECOVER TABLE d.c",
+    )
+    .await;
+    let shown = sql(s, "SHOW CREATE TABLE d.c").await.concat();
+    assert!(shown.contains("REFERENCES `test`.`q` (`other`)"), "{shown}");
+
+    sql(
+        s,
+        "DROP TABLE d.c, d.a; ALTER TABLE q DROP PRIMARY KEY; ALTER TABLE q DROP other",
+    )
+    .await;
     assert_eq!(error_code(s, "RECOVER TABLE d.c").await, 3734);
     let note = warnings_of(s, "SET foreign_key_checks = 0; RECOVER TABLE d.c").await;
     assert!(note.contains("8293"), "{note}");
