@@ -269,6 +269,8 @@ pub type Resolutions = std::collections::BTreeMap<(usize, usize), Resolution>;
 pub enum Resolution {
     /// An unqualified column, with the alias of its table.
     Column { table: String, column: String },
+    /// A name that denotes an item of the select list only because no table has such a column.
+    Alias { name: String, expression: String },
     /// A NATURAL join, with its common columns.
     NaturalJoin(Vec<String>),
 }

@@ -218,6 +218,8 @@ struct NamedSelectItem {
 /// A query block that is being bound, with the names that are in scope in it.
 #[derive(Default)]
 struct OpenBlock {
+    /// The aliases of the select list with the text of their expressions, if a view is being described.
+    aliases: Vec<(String, String)>,
     bound: QueryBlock,
     parent: Option<usize>,
     /// The columns visible to `*` and to unqualified names. Set only if they differ from the sources'

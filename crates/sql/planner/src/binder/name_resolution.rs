@@ -69,8 +69,11 @@ impl Binder<'_> {
                 self.of_tables(level, name, clause),
                 self.selected(level, name, clause)?,
             ) {
-                (Err(_), Some(selected)) => Some(selected),
-                (of_tables, selected) => of_tables?.or(selected),
+                (Err(_) | Ok(None), Some(selected)) => {
+                    self.note_alias(level, name);
+                    Some(selected)
+                }
+                (of_tables, _) => of_tables?,
             },
             Clause::Having if !in_aggregate => self.of_groups(level, name, clause)?,
             Clause::OrderBy if alone => match self.selected(level, name, clause)? {
@@ -79,7 +82,9 @@ impl Binder<'_> {
             },
             Clause::GroupBy | Clause::Having | Clause::OrderBy => {
                 match self.of_tables(level, name, clause)? {
-                    None => self.selected(level, name, clause)?,
+                    None => self
+                        .selected(level, name, clause)?
+                        .inspect(|_| self.note_alias(level, name)),
                     of_tables => of_tables,
                 }
             }
@@ -128,7 +133,9 @@ impl Binder<'_> {
         }
         if found.is_none() && is_visible && !matches!(self.blocks[parent].clause, Clause::On | Clause::Where)
         {
-            found = self.of_groups(parent, name, clause)?;
+            found = self
+                .of_groups(parent, name, clause)?
+                .inspect(|_| self.note_alias(parent, name));
         }
         if found.is_none() {
             found = self.of_around(parent, name, clause)?;

@@ -69,6 +69,7 @@ impl Binder<'_> {
             self.blocks[level].identify_view_constants();
         }
         self.name_windows(level, &select.windows)?;
+        self.note_select_list(level, select);
         let mut items = self.select_list(level, select, tail)?;
         let mut keys = self.group_keys(level, &select.group_by)?;
         if select.rollup {

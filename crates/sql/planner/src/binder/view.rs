@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 
 use ilmenite_catalog::{TableId, TableInfo, ViewAlgorithm, ViewCheck};
 use ilmenite_error::{Error, Result, code};
-use ilmenite_expr::{AggregateKind, BuildOptions, Expr, SortOrder};
+use ilmenite_expr::{AggregateKind, BuildOptions, ColumnName, Expr, SortOrder};
 use ilmenite_parser::sql::{
     self, AstVisitor, Expr as Ast, OrderItem, Query, QueryBody, Select, SelectItem, TableRef, Walk,
 };
@@ -23,7 +23,7 @@ use crate::logical::SharedKind;
 use crate::logical::block::QueryBlock;
 use crate::logical::join_tree::FromTree;
 use crate::logical::query::LogicalQuery;
-use crate::logical::source::{Source, SourceKind, ViewColumn};
+use crate::logical::source::{Source, SourceKind, ViewColumn, same_name};
 
 /// The number of query blocks above which a view is merged only at its first reference. Otherwise views whose
 /// subqueries each read the previous view twice would take exponential time to bind.
@@ -211,6 +211,37 @@ impl Binder<'_> {
         if self.env.described_view.is_some() && self.views.is_empty() && !span.range().is_empty() {
             let mut resolutions = self.env.resolutions.borrow_mut();
             resolutions.insert((span.start, span.end), resolution());
+        }
+    }
+
+    /// Keeps the text of the aliased expressions of a select list, if a view is being described.
+    pub(super) fn note_select_list(&mut self, level: usize, select: &Select) {
+        for item in select.items.iter().filter(|_| self.env.described_view.is_some()) {
+            if let SelectItem::Expr {
+                expr,
+                alias: Some(alias),
+            } = item
+            {
+                let text = match expr.without_parentheses() {
+                    // A number would be a position in GROUP BY and ORDER BY.
+                    Ast::Literal(_) => format!("COALESCE({expr})"),
+                    _ => format!("({expr})"),
+                };
+                self.blocks[level].aliases.push((alias.clone(), text));
+            }
+        }
+    }
+
+    /// Records that `name` denotes an item of the select list of block `level`.
+    pub(super) fn note_alias(&self, level: usize, name: &ColumnName<'_>) {
+        let mut aliases = self.blocks[level].aliases.iter();
+        if let Some((alias, text)) =
+            aliases.find(|(alias, _)| name.table.is_none() && same_name(alias, name.column))
+        {
+            self.note_resolution(name.span, || Resolution::Alias {
+                name: alias.clone(),
+                expression: text.clone(),
+            });
         }
     }
 

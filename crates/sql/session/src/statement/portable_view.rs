@@ -35,18 +35,21 @@ impl SessionContext {
             sql_mode: 0,
             ..ViewInfo::clone(stored)
         };
-        match describe(
-            self,
-            table,
-            ViewSource {
-                database,
-                view: &view,
-            },
-        ) {
-            Ok((planned, _)) => view.select = resolved(&view.select, &planned.resolutions, &later),
-            Err(error) if error.code == code::query_interrupted => return Err(error),
-            // The definition of an invalid view is still shown, because it is needed to repair the view.
-            Err(_) => {}
+        // The expressions that replace aliases have names of their own, which the second pass qualifies.
+        for _ in 0..2 {
+            match describe(
+                self,
+                table,
+                ViewSource {
+                    database,
+                    view: &view,
+                },
+            ) {
+                Ok((planned, _)) => view.select = resolved(&view.select, &planned.resolutions, &later),
+                Err(error) if error.code == code::query_interrupted => return Err(error),
+                // The definition of an invalid view is still shown, because it is needed to repair the view.
+                Err(_) => break,
+            }
         }
         Ok(Cow::Owned(TableInfo {
             view: Some(Box::new(view)),
@@ -72,7 +75,8 @@ impl SessionContext {
     }
 }
 
-/// Qualifies the columns whose names are also in `later`, and names the columns of each NATURAL join.
+/// Qualifies the columns and expands the aliases whose names are also in `later`, and names the columns of each NATURAL
+/// join.
 fn resolved(query: &str, resolutions: &Resolutions, later: &BTreeSet<String>) -> String {
     let mut edits = Vec::new();
     for (&(start, end), resolution) in resolutions {
@@ -80,7 +84,10 @@ fn resolved(query: &str, resolutions: &Resolutions, later: &BTreeSet<String>) ->
             Resolution::Column { table, column } if later.contains(&column.to_lowercase()) => {
                 edits.push((start..start, format!("{}.", identifier(table))));
             }
-            Resolution::Column { .. } => {}
+            Resolution::Alias { name, expression } if later.contains(&name.to_lowercase()) => {
+                edits.push((start..end, expression.clone()));
+            }
+            Resolution::Column { .. } | Resolution::Alias { .. } => {}
             Resolution::NaturalJoin(columns) => {
                 let columns = Vec::from_iter(columns.iter().map(|column| identifier(column)));
                 let condition = match columns.is_empty() {
