@@ -8,7 +8,7 @@ mod portable_zone;
 mod zone;
 
 pub use portable_zone::portable_zone_name;
-pub use zone::{is_utc, offset_seconds, time_zone};
+pub use zone::{is_utc, is_utc_name, offset_seconds, time_zone};
 
 use std::cmp::Ordering;
 use std::fmt;

@@ -95,6 +95,30 @@ async fn the_delete_privilege_reveals_no_column() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_dumped_view_declares_the_character_set_and_collation_of_its_text() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    let script = "CREATE TABLE t (a INT); SET NAMES latin1 COLLATE latin1_bin; CREATE VIEW v AS SELECT 'é' AS e; SET NAMES utf8mb4";
+    run_all(conn, script).await;
+    let shown = texts(conn, "SHOW CREATE VIEW v").await.concat();
+    assert!(shown.ends_with("|utf8mb4|latin1_bin"), "{shown}");
+    let dir = tempfile::tempdir_in(server.dir()).unwrap();
+    run_all(
+        conn,
+        &format!(
+            "EXPORT DATABASE test TO 'file://{}' FORMAT 'sql'",
+            dir.path().display()
+        ),
+    )
+    .await;
+    let exported = std::fs::read_to_string(dir.path().join("test.v-schema-view.sql")).unwrap();
+    assert!(
+        exported.contains("SET collation_connection = latin1_bin;"),
+        "{exported}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_dumped_view_returns_the_same_rows() {
     let server = Server::start().await;
     let conn = &mut server.connect().await;
@@ -106,6 +130,10 @@ async fn a_dumped_view_returns_the_same_rows() {
         CREATE VIEW crossed AS SELECT a, toy FROM people NATURAL LEFT JOIN toys;
         CREATE VIEW ambiguous AS SELECT * FROM (SELECT CONCAT(a, pet) FROM people JOIN pets USING (id)) d;
         CREATE VIEW captured AS SELECT id FROM people WHERE EXISTS (SELECT 1 FROM pets WHERE a = 'Ann');
+        CREATE VIEW grouped AS SELECT COUNT(*), id * 0 AS later FROM people GROUP BY later;
+        CREATE VIEW constant AS SELECT COUNT(*), 1 AS later FROM people GROUP BY later;
+        CREATE VIEW sorted AS SELECT -id AS later, (SELECT later) FROM people ORDER BY later + 0 LIMIT 1;
+        ALTER TABLE people ADD later INT; UPDATE people SET later = id;
         SET sql_mode = 'ANSI_QUOTES,PIPES_AS_CONCAT,NO_BACKSLASH_ESCAPES,HIGH_NOT_PRECEDENCE';
         CREATE VIEW moded AS SELECT "a", a || b AS whole, 'x\n' AS text, NOT id + 1 AS n FROM people;
         SET sql_mode = DEFAULT;
@@ -116,6 +144,9 @@ async fn a_dumped_view_returns_the_same_rows() {
         ("crossed", &["Ann|ball", "Bo|ball"]),
         ("ambiguous", &["Anncat"]),
         ("captured", &["1"]),
+        ("grouped", &["2|0"]),
+        ("constant", &["2|1"]),
+        ("sorted", &["-2|-2"]),
         ("moded", &["Ann|AnnLee|x\\n|1", "Bo|BoYi|x\\n|1"]),
     ] {
         let query = format!("SELECT * FROM {view} ORDER BY 1");

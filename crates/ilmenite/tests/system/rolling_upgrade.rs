@@ -12,7 +12,8 @@ use crate::support::writers::{Writers, wait_for_commits};
 use crate::support::{Server, admin_check, code, connect_as, job, number, refused, rows, run, wait_until};
 
 /// The statements that need the newest cluster version. A change that adds a version replaces them.
-const NEW_FEATURES: [&str; 3] = [
+const NEW_FEATURES: [&str; 4] = [
+    "SET time_zone = '+09:00'; ALTER TABLE plain MODIFY at TIMESTAMP",
     "CREATE TABLE visits (day DATE AS (FROM_UNIXTIME(at) USING TIME ZONE '+09:00')) SELECT 1 AS at",
     "CREATE TABLE spread (a INT) PARTITION BY LINEAR HASH (a) PARTITIONS 3",
     "ALTER TABLE plain ADD CHECK (HOUR(FROM_UNIXTIME(a)) < 18 USING TIME ZONE '+09:00')",
@@ -48,7 +49,7 @@ async fn status(conn: &mut Conn) -> [String; 2] {
 }
 
 async fn assert_features_are_refused(conn: &mut Conn) {
-    run(conn, "CREATE TABLE IF NOT EXISTS plain (a INT)").await;
+    run(conn, "CREATE TABLE IF NOT EXISTS plain (a INT, at DATETIME)").await;
     for sql in NEW_FEATURES {
         let (_, message) = code(conn, sql).await;
         assert!(
@@ -60,7 +61,7 @@ async fn assert_features_are_refused(conn: &mut Conn) {
 
 async fn assert_features_work(conn: &mut Conn) {
     assert_eq!(status(conn).await, ["finalized", "NULL"]);
-    run(conn, "CREATE TABLE IF NOT EXISTS plain (a INT)").await;
+    run(conn, "CREATE TABLE IF NOT EXISTS plain (a INT, at DATETIME)").await;
     for sql in NEW_FEATURES {
         run(conn, sql).await;
     }

@@ -1,9 +1,10 @@
 //! Stores the clause `USING TIME ZONE 'zone'`, which can follow the expression of a generated column, a
 //! CHECK constraint or an index.
 //!
-//! The stored text has the clause in a comment that only Ilmenite executes, so MySQL accepts the text as it is.
+//! The stored text has the clause in a comment that only Ilmenite executes, so MySQL accepts the text as it is. It is a
+//! versioned comment, because clients strip every other kind from a dump.
 
-const OPENING: &str = " /*T![time_zone] USING TIME ZONE '";
+const OPENING: &str = " /*!999901 USING TIME ZONE '";
 const CLOSING: &str = "' */";
 
 /// Splits the stored text of a table's expression into the expression and its zone.

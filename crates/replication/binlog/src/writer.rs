@@ -128,9 +128,13 @@ impl<'a> EventWriter<'a> {
         });
     }
 
-    pub fn begin(&mut self) {
+    /// Opens a transaction. A replica evaluates the tables' expressions in `time_zone`, or in the last zone that it got.
+    pub fn begin(&mut self, time_zone: Option<String>) {
         let begin = Query {
-            status: QueryStatus::minimal(0),
+            status: QueryStatus {
+                time_zone,
+                ..QueryStatus::minimal(0)
+            },
             text: Bytes::from_static(b"BEGIN"),
             ..Query::default()
         };

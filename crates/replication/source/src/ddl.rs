@@ -32,7 +32,6 @@ use ilmenite_types::Collation;
 
 use crate::schema_change::{LogAction, RowSet, SchemaChange};
 pub(crate) use alter::converts_differently;
-pub use alter::utc_offset;
 pub use create::{is_updatable_in_mysql, logged_view_query};
 
 const UTC: &str = "+00:00";

@@ -31,13 +31,15 @@ mod service;
 mod tables;
 #[cfg(test)]
 mod tests;
+mod time_zones;
 mod transaction;
 mod writer;
 
-pub use ddl::{is_updatable_in_mysql, logged_view_query, utc_offset};
+pub use ddl::{is_updatable_in_mysql, logged_view_query};
 pub use layout::{BINARY_LOG_TABLE_ID, file_number};
 pub use lifecycle::end_after_restore;
 pub use log::{BinaryLog, LogFile, LogPoint};
 pub use reader::{LogEvent, LogReader};
 pub use reverse_stream::update_reverse_stream;
 pub use service::{LogOptions, start};
+pub use time_zones::{logged_zone, utc_offset};

@@ -12,6 +12,7 @@ use ilmenite_table::{RowExtender, handle_layout, row_column};
 use ilmenite_types::Datum;
 
 use crate::error::codec_error;
+use crate::time_zones::replica_zone;
 
 /// A table as the log shows it: its public columns, in order.
 pub(crate) struct LoggedTable {
@@ -19,6 +20,8 @@ pub(crate) struct LoggedTable {
     pub encoder: RowEncoder,
     /// False if the old server of a migration stores the table in a non-transactional engine.
     pub is_transactional: bool,
+    /// The zone in which a replica must evaluate the table's expressions, if they depend on one.
+    pub time_zone: Option<String>,
     /// The positions of the columns on which a primary or unique key depends.
     unique_columns: Vec<usize>,
 }
@@ -51,6 +54,7 @@ impl LoggedTable {
         let encoder = RowEncoder::new(table.id as u64, database, name, &columns, &primary_key);
         Ok(LoggedTable {
             is_transactional: true,
+            time_zone: replica_zone(table),
             id: table.id,
             encoder: encoder.map_err(codec_error)?,
             unique_columns: (0..public.len()).filter(is_unique).collect(),

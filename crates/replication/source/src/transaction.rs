@@ -37,6 +37,8 @@ pub(crate) struct TransactionBuilder {
     stamp: EventStamp,
     /// False if each statement becomes a transaction of its own.
     is_atomic: bool,
+    /// The first `LoggedTable::time_zone` of the changed tables.
+    time_zone: Option<String>,
     deletes: Section,
     updates: Section,
     inserts: Section,
@@ -57,6 +59,7 @@ impl TransactionBuilder {
         TransactionBuilder {
             stamp: EventStamp::default(),
             is_atomic: true,
+            time_zone: None,
             deletes: Section::new(RowsKind::Delete, spill_dir),
             updates: Section::new(RowsKind::Update, spill_dir),
             inserts: Section::new(RowsKind::Insert, spill_dir),
@@ -85,6 +88,9 @@ impl TransactionBuilder {
         before: Option<&[Datum]>,
         after: Option<&[Datum]>,
     ) -> Result<()> {
+        if self.time_zone.is_none() {
+            self.time_zone.clone_from(&table.time_zone);
+        }
         self.images.clear();
         let mut encode = |values: Option<&[Datum]>| -> Result<usize> {
             if let Some(values) = values {
@@ -130,7 +136,7 @@ impl TransactionBuilder {
 
     /// Appends the transaction to the log, unless it has no rows, and empties the builder.
     pub(crate) async fn finish(&mut self, writer: &mut LogWriter) -> Result<()> {
-        let stamp = self.stamp;
+        let (stamp, time_zone) = (self.stamp, self.time_zone.take());
         for update in std::mem::take(&mut self.unique_updates).into_values().flatten() {
             self.updates.push(stamp, &update.table, &update.images)?;
         }
@@ -144,7 +150,7 @@ impl TransactionBuilder {
             return Ok(());
         }
         self.images.clear();
-        stamp.writer(&mut self.images, 0).begin();
+        stamp.writer(&mut self.images, 0).begin(time_zone);
         let begin_len = self.images.len();
         stamp.writer(&mut self.images, 0).xid(stamp.commit_ts.0);
         let (begin, xid) = self.images.split_at_mut(begin_len);

@@ -5,7 +5,7 @@ use ilmenite_parser::split_time_zone;
 use ilmenite_store::cluster_version::{
     ClusterVersion, MARIADB_TYPES, SAFE_DEFAULTS, SCRIPT_JOBS, SHARDED_IDS,
 };
-use ilmenite_types::{Collation, is_utc, time_zone};
+use ilmenite_types::{Collation, is_utc_name};
 
 use crate::{AlterAction, DdlStatement, JobOrigin, PartitionChange};
 
@@ -35,10 +35,8 @@ fn of_column(column: &ColumnInfo) -> Option<Requirement> {
 
 fn of_table(table: &TableInfo) -> Option<Requirement> {
     let sharded_row_ids = (table.shard_row_id_bits > 0).then_some(SHARD_ROW_ID_BITS);
-    let has_zone = table
-        .row_expressions()
-        .any(|(text, _)| split_time_zone(text).1.is_some());
-    has_zone
+    table
+        .has_time_zones()
         .then_some(TIME_ZONE)
         .or_else(|| table.partition.as_ref()?.placement.map(|_| MYSQL_PLACEMENT))
         .or(table.auto_random.is_set().then_some(AUTO_RANDOM))
@@ -104,7 +102,7 @@ impl DdlStatement {
         }
         for (text, _) in self.row_expressions_mut() {
             if let (expression, Some(zone)) = split_time_zone(text) {
-                removed.push((TIME_ZONE, time_zone(zone).is_some_and(|zone| is_utc(&zone))));
+                removed.push((TIME_ZONE, is_utc_name(zone)));
                 text.truncate(expression.len());
             }
         }

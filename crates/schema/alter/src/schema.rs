@@ -58,7 +58,7 @@ pub use retention::{begin_rebuild, retain_dropped_indexes};
 pub use row_keys::{begin_renumbering, change_row_keys, clusters_key, first_number, reset_row_keys};
 pub use sequence::define_sequence;
 pub use subjob::SubJob;
-pub use type_change::set_conversion_rules;
+pub use type_change::{conversion_uses_time_zone, set_conversion_rules};
 pub use uncluster::leaves_clustered_key;
 pub use undo::{
     ObjectDefinition, PartitionExchange, PartitioningChange, ReversibleChange, TableChange, UndoPlan,

@@ -13,6 +13,7 @@ mod new_members;
 mod row_extender;
 mod table_expr;
 
+use std::borrow::Cow;
 use std::sync::atomic::Ordering;
 
 use ilmenite_catalog::{ColumnInfo, SchemaState, TableInfo};
@@ -134,21 +135,10 @@ impl CompiledGeneratedColumn {
 
     /// Computes the column's value. TIMESTAMP values are in UTC.
     fn value(&self, row: &[Datum], context: &EvalContext) -> Result<Datum> {
-        let Some(zone) = &self.zone else {
-            return self.local_value(row, context);
-        };
-        Ok(match self.local_value(row, &context.in_zone(zone))? {
-            Datum::Time(time) if self.field_type.tp == TypeCode::Timestamp => {
-                Datum::Time(time.convert_zone(zone, &TimeZone::UTC)?)
-            }
-            value => value,
-        })
-    }
-
-    fn local_value(&self, row: &[Datum], context: &EvalContext) -> Result<Datum> {
         let (from, to) = (self.value.field_type(), &self.field_type);
         let truncating = self.truncating_context.as_ref();
         let context = truncating.map_or(context, |own| own.for_row_of(context));
+        let context = &*self.in_own_zone(context);
         if self.requires_member_names && is_member_position(&self.value.eval(row, context)?, from, to) {
             return Err(ilmenite_error::Error::data_truncated(&self.name, context.row_number()).into());
         }
@@ -171,7 +161,12 @@ impl CompiledGeneratedColumn {
         self.convert(value, context)
     }
 
-    /// Converts the result of the expression to the column's type.
+    fn in_own_zone<'c>(&self, context: &'c EvalContext) -> Cow<'c, EvalContext> {
+        let zone = self.zone.as_ref();
+        zone.map_or(Cow::Borrowed(context), |zone| Cow::Owned(context.in_zone(zone)))
+    }
+
+    /// Converts the result of the expression to the column's type. `context` has the expression's zone.
     fn convert(&self, value: Datum, context: &EvalContext) -> Result<Datum> {
         let (from, to) = (self.value.field_type(), &self.field_type);
         if let Some(elements) = &self.elements {
@@ -208,7 +203,12 @@ impl CompiledGeneratedColumn {
             context.lossy(ilmenite_error::Error::column_cannot_be_null(&self.name))?;
             return Ok(Datum::instead_of_null(to));
         }
-        Ok(value)
+        Ok(match (value, &self.zone) {
+            (Datum::Time(time), Some(zone)) if to.tp == TypeCode::Timestamp => {
+                Datum::Time(time.convert_zone(zone, &TimeZone::UTC)?)
+            }
+            (value, _) => value,
+        })
     }
 
     /// Returns whether the column remains only until its indexes have been removed.

@@ -18,7 +18,7 @@ use ilmenite_catalog::{DatabaseProgram, MetaReader, SchemaInfo, TableInfo};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OkInfo, ResultSink, Row, StatementOutcome};
 use ilmenite_formats::{Column, Compression, CsvDialect, FileFormat, FileSchema};
-use ilmenite_infoschema::show::{create_database_text, create_text};
+use ilmenite_infoschema::show::{create_database_text, create_text, with_explicit_zones};
 use ilmenite_objstore::{Error as StorageError, ObjectStorage, StorageErrorKind};
 use ilmenite_parser::{BackupSelection, DataFormat, Export, ExportSelection, Transfer, sql::QueryText};
 use ilmenite_plan::{Privilege, ResultColumn};
@@ -352,7 +352,12 @@ async fn definitions(
                 None => reader.counters(database.id, table.id).await?.0,
             };
             let portable = ctx.with_portable_query(name, table)?;
-            let text = format!("{SCHEMA_SETTINGS}{};\n", create_text(&portable, name, taken));
+            let collation = table
+                .view
+                .as_ref()
+                .map(|_| format!("SET collation_connection = {};\n", table.collate));
+            let create = create_text(&with_explicit_zones(ctx, &portable), name, taken);
+            let text = format!("{SCHEMA_SETTINGS}{}{create};\n", collation.unwrap_or_default());
             files.push((
                 format!("{stem}.{}-schema{kind}.sql", file_stem(&table.name.original)),
                 text,

@@ -6,6 +6,7 @@ mod backups;
 mod create;
 mod definitions;
 mod diagnostics;
+mod expression_zones;
 pub(crate) mod imports;
 mod partition;
 mod programs;
@@ -29,6 +30,7 @@ use crate::variables::{fill_gtids, variables};
 
 pub use create::{check_line, column_line, create_database_text, create_table_text, create_text, key_line};
 pub use definitions::object_definitions;
+pub use expression_zones::with_explicit_zones;
 pub use imports::{find_import_job, import_jobs};
 pub use partition::{partition_by, partition_definition};
 

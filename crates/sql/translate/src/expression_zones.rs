@@ -7,8 +7,8 @@ use ilmenite_alter::{AlterAction, DdlStatement};
 use ilmenite_catalog::TableInfo;
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{split_time_zone, with_time_zone};
-use ilmenite_table::{ExprOwner, TableExpr};
-use ilmenite_types::{FieldType, is_utc, time_zone};
+use ilmenite_table::TableExpr;
+use ilmenite_types::is_utc_name;
 
 pub(crate) fn assign_in_new_table(statement: &mut DdlStatement, zone: Option<&str>) {
     if let (DdlStatement::CreateTable(create), Some(zone)) = (&*statement, zone) {
@@ -33,7 +33,7 @@ pub(crate) fn assign_in_alter(
     };
     // The job reports an invalid clause.
     let after = altered_table(before, actions).unwrap_or_default();
-    if !is_replicating && time_zone(zone).is_some_and(|zone| !is_utc(&zone)) {
+    if !is_replicating && !is_utc_name(zone) {
         check_no_new_dependency(before, &after)?;
     }
     assign(statement, &after, zone, &repeated);
@@ -43,17 +43,10 @@ pub(crate) fn assign_in_alter(
 /// Gives `zone` to the statement's expressions that need one in `table`, except to the `repeated` ones of columns.
 fn assign(statement: &mut DdlStatement, table: &TableInfo, zone: &str, repeated: &[String]) {
     for (text, column) in statement.row_expressions_mut() {
-        if needs_zone(table, text, column) && !(column.is_some() && repeated.contains(text)) {
+        if TableExpr::lacks_zone(table, text, column) && !(column.is_some() && repeated.contains(text)) {
             *text = with_time_zone(text, Some(zone));
         }
     }
-}
-
-/// Returns whether an expression depends on the time zone and has none.
-fn needs_zone(table: &TableInfo, text: &str, column: Option<&FieldType>) -> bool {
-    split_time_zone(text).1.is_none()
-        && TableExpr::new(table, text, ExprOwner::Index(""))
-            .is_ok_and(|expr| expr.depends_on_time_zone(column))
 }
 
 /// Lets a column keep its zone if MODIFY or CHANGE repeats its expression, because its values must not change. Returns
@@ -78,8 +71,8 @@ fn check_no_new_dependency(before: &TableInfo, after: &TableInfo) -> Result<()> 
         let mut old = before.row_expressions().filter(|(old, _)| *old == text);
         if old
             .next()
-            .is_some_and(|(_, old_column)| !needs_zone(before, text, old_column))
-            && needs_zone(after, text, column)
+            .is_some_and(|(_, old_column)| !TableExpr::lacks_zone(before, text, old_column))
+            && TableExpr::lacks_zone(after, text, column)
         {
             return Err(Error::unsupported_ddl(format!(
                 "change that makes the expression {text} depend on the time zone: drop its column, constraint or \

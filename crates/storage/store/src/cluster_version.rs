@@ -36,7 +36,7 @@ pub const MARIADB_TYPES: ClusterVersion = SHARDED_IDS;
 
 pub const SAFE_DEFAULTS: ClusterVersion = ClusterVersion {
     number: 8,
-    enables: "table expressions in a time zone other than UTC; LINEAR partitioning, and MySQL's placement of rows in \
+    enables: "table expressions and type changes in a time zone other than UTC; LINEAR partitioning, and MySQL's placement of rows in \
               HASH and KEY partitions; validating the foreign keys of recovered and restored tables; erasing values from \
               row keys; backup format 6",
 };

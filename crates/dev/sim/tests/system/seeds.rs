@@ -82,7 +82,7 @@ fn seeds_build_a_spatial_index() {
 
 #[test]
 fn seeds_train_a_vector_index() {
-    assert_reaches(&[191, 139, 165, 178, 87, 100], &["trained VECTOR index checked"]);
+    assert_reaches(&[204, 243, 269, 334, 360, 386], &["trained VECTOR index checked"]);
 }
 
 /// Runs the seeds in order until they have reached all marks. Each must pass. The first seed should suffice, and
@@ -127,18 +127,18 @@ fn deliberate_bugs_are_detected() {
     let mut undetected = Vec::new();
     for mutation in Mutation::ALL {
         let seed = match mutation {
-            Mutation::NoReconcile => 69,
+            Mutation::NoReconcile => 37,
             Mutation::NoLeaseCheck => 15,
-            Mutation::ErrorIsEmpty => 29,
+            Mutation::ErrorIsEmpty => 11,
             Mutation::GapInRanges => 1,
-            Mutation::LockRecordsLeft => 69,
+            Mutation::LockRecordsLeft => 17,
             Mutation::NoFencing => 4,
             Mutation::GoesOnWriting => 24,
             Mutation::EntriesLeft => 7,
             // Random seeds rarely expose this bug, because two rows must have the same index key at a precise
             // moment. A scripted scenario in `partitions.rs` covers it instead.
             Mutation::MovesForgotten => continue,
-            Mutation::InputsDeletedEarly => 0,
+            Mutation::InputsDeletedEarly => 2,
         };
         if run_seed(seed, Some(mutation), Trace::No).passed() {
             undetected.push(mutation);

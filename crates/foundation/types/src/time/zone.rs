@@ -34,6 +34,11 @@ pub fn is_utc(zone: &TimeZone) -> bool {
     zone.to_offset(epoch).is_zero() && zone.following(epoch).next().is_none()
 }
 
+/// Returns whether `name` is a zone for which [`is_utc`] holds.
+pub fn is_utc_name(name: &str) -> bool {
+    time_zone(name).is_some_and(|zone| is_utc(&zone))
+}
+
 /// Parses a `+HH:MM` offset between -13:59 and +14:00 into seconds.
 pub fn offset_seconds(text: &str) -> Option<i32> {
     let (sign, rest) = match text.as_bytes().first()? {

@@ -148,7 +148,13 @@ async fn ordinary_work_after_a_cut_over_leaves_the_fall_back_possible() {
     run(new, "SET time_zone = 'Europe/Berlin'").await;
     let event = "CREATE DEFINER = mover EVENT e ON SCHEDULE EVERY 1 DAY DO DO 1";
     assert_refused(new, event, "time zone tables").await;
+    let table = "CREATE TABLE z (at TIMESTAMP, KEY ((HOUR(at) USING TIME ZONE 'Pacific/Chatham')))";
+    assert_refused(new, table, "time zone tables").await;
     run(new, "SET time_zone = DEFAULT").await;
+    let zoned = "SET time_zone = '+09:00'; CREATE TABLE zoned (at TIMESTAMP, CHECK (HOUR(at) < 9)); \
+        INSERT INTO zoned VALUES ('2024-03-01 05:00'); ALTER TABLE zoned ADD day DATE AS (DATE(at)) STORED; \
+        CREATE TABLE in_between (a INT); INSERT INTO zoned (at) VALUES ('2024-03-02 05:00'); SET time_zone = DEFAULT";
+    run_script(new, zoned).await;
     for script in ACCEPTED {
         run_script(new, script).await;
     }
@@ -170,6 +176,7 @@ async fn ordinary_work_after_a_cut_over_leaves_the_fall_back_possible() {
         "TABLE t",
         "TABLE visits ORDER BY id",
         "TABLE cache",
+        "SELECT day FROM zoned ORDER BY at",
         "TABLE w2",
         "TABLE v",
         "SELECT HEX(c) FROM aCamel",
@@ -180,6 +187,20 @@ async fn ordinary_work_after_a_cut_over_leaves_the_fall_back_possible() {
     run(old, "INSERT INTO t (id) VALUES (4)").await;
     run(new, "DROP USER mover").await;
     assert_eq!(new.get_warnings(), 0, "the reverse stream has ended");
+}
+
+#[tokio::test]
+#[ignore = "needs MySQL"]
+async fn expressions_of_a_source_in_utc_are_migrated_to_a_server_in_another_zone() {
+    let pair = ServerPair::start(&["--default-time-zone=+00:00"]).await;
+    let shop = "CREATE DATABASE shop; USE shop; CREATE TABLE t (id INT PRIMARY KEY, at TIMESTAMP, \
+        day DATE AS (DATE(at)) STORED, CHECK (HOUR(at) > 9)); INSERT INTO t (id, at) VALUES (1, '2024-02-29 20:00')";
+    run_script(&mut pair.connect_mysql().await, shop).await;
+    let new = &mut pair.ilmenite.connect().await;
+    run(new, "SET GLOBAL time_zone = 'Asia/Tokyo'").await;
+    pair.migrate(&["shop"], 0).await;
+    run(new, "ADMIN CHECK TABLE shop.t").await;
+    assert_eq!(value(new, "SELECT day FROM shop.t").await, "2024-02-29");
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use ilmenite_kernel::context::{EvalContext, StatementFacts};
 use ilmenite_kernel::time_unit::IntervalUnit;
 use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_kernel::value::{TimeConstant, time_of_constant};
-use ilmenite_types::{Datum, TypeCode};
+use ilmenite_types::{Datum, JsonKind, TypeCode};
 
 use super::ExprBuilder;
 use crate::TextForm;
@@ -107,9 +107,12 @@ impl ExprBuilder<'_> {
 fn is_pure(expr: &Expr) -> bool {
     let says_zone = |arg: &Expr| match arg.const_value() {
         Some(text @ Datum::Bytes(_)) => matches!(time_of_constant(text), TimeConstant::AtRunTime),
+        Some(Datum::Json(json)) => matches!(json.root().kind(), JsonKind::String(text)
+            if matches!(time_of_constant(&Datum::text(text)), TimeConstant::AtRunTime)),
         _ => false,
     };
     match &expr.op {
+        Op::JsonValue(_) if expr.ty.is_time() => false,
         _ if expr.args.iter().any(says_zone) => false,
         // A string-typed IF or CASE can have a numeric value that differs from its string, for example if a
         // branch is a date. Folding would keep only the string.

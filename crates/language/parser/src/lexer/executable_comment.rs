@@ -5,6 +5,8 @@ use crate::SourceDialect;
 /// The MySQL version that the server reports. A versioned comment `/*!NNNNN … */` is executed if its version
 /// is not higher.
 const VERSION_NUMBER: u32 = 80036;
+/// A version that MySQL and MariaDB skip. It marks the clauses of Ilmenite whose loss would go unnoticed.
+const OWN_VERSION: u32 = 999_901;
 /// The features for which TiDB's comments `/*T![feature] … */` are executed.
 const FEATURES: &[&[u8]] = &[
     b"clustered_index",
@@ -14,7 +16,6 @@ const FEATURES: &[&[u8]] = &[
     b"ttl",
     b"partial_index",
     b"global_index",
-    b"time_zone",
 ];
 /// An upper bound on the length of a feature name, including its brackets.
 const FEATURE_BYTES_MAX: usize = 64;
@@ -45,5 +46,5 @@ pub(super) fn marker_len(text: &[u8], source: Option<SourceDialect>) -> Option<u
     let version = text[mark..end]
         .iter()
         .fold(0u32, |n, b| n * 10 + u32::from(b - b'0'));
-    (source.is_some() || version <= VERSION_NUMBER).then_some(end)
+    (source.is_some() || version <= VERSION_NUMBER || version == OWN_VERSION).then_some(end)
 }

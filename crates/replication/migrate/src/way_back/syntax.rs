@@ -5,12 +5,13 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use ilmenite_alter::{AlterAction, DdlStatement, JobRequest, ProgramAction};
+use ilmenite_alter::{AlterAction, DdlStatement, IndexSpec, JobRequest, ProgramAction};
 use ilmenite_binlog::sql_mode_names;
 use ilmenite_catalog::{ColumnInfo, DefaultKind, Name, ReplicaDialect, ReverseStream, SchemaView};
 use ilmenite_error::{Error, Result, code};
+use ilmenite_parser::split_time_zone;
 use ilmenite_session::NodeServices;
-use ilmenite_source::{BinaryLog, file_number, logged_view_query};
+use ilmenite_source::{BinaryLog, file_number, logged_view_query, logged_zone};
 use mysql_async::Conn;
 
 use super::description::applied_position;
@@ -58,7 +59,7 @@ pub fn check_on_old_server<'a>(
         let problem = match checked.unwrap_or_else(|_| Err(interrupted("it has not caught up in time"))) {
             Ok(None) => return Ok(()),
             Ok(Some(error)) if error.code == code::unknown_time_zone => format!(
-                "the old server lacks the event's zone ({}); load its time zone tables, or set time_zone to an offset",
+                "the old server lacks the time zone ({}); load its time zone tables, or set time_zone to an offset",
                 error.message
             ),
             Ok(Some(error)) => format!(
@@ -79,6 +80,7 @@ fn definition<'a>(
     stream: &ReverseStream,
     statement: &DdlStatement,
 ) -> Option<Definition<'a>> {
+    let zone = meaning::named_zone(view, statement).or_else(|| expression_zone(statement));
     let (schema, (sql, sql_mode)) = match statement {
         DdlStatement::CreateView(create) => {
             let new = create.view.view.as_deref()?;
@@ -106,7 +108,7 @@ fn definition<'a>(
             };
             (&program.schema, text)
         }
-        _ if stream.dialect == ReplicaDialect::MariaDb || stream.version < (8, 0, 21) => {
+        _ if zone.is_some() || stream.dialect == ReplicaDialect::MariaDb || stream.version < (8, 0, 21) => {
             let (schema, expressions) = table_expressions(statement)?;
             (
                 schema,
@@ -119,8 +121,17 @@ fn definition<'a>(
         database: &view.schema(&schema.lower)?.name.original,
         sql,
         sql_mode,
-        zone: meaning::named_zone(view, statement),
+        zone,
     })
+}
+
+/// Returns the zone that the log will specify for the statement's generated columns, constraints and indexes.
+fn expression_zone(statement: &DdlStatement) -> Option<String> {
+    let mut statement = statement.clone();
+    let expressions = statement.row_expressions_mut();
+    expressions
+        .iter()
+        .find_map(|(text, _)| split_time_zone(text).1.map(logged_zone))
 }
 
 /// Wraps a statement so that the old server parses it without resolving its tables and columns.
@@ -134,6 +145,11 @@ fn table_expressions(statement: &DdlStatement) -> Option<(&Name, Vec<&str>)> {
         let default = column.default_kind().expression();
         default.unwrap_or(&column.generated.expression)
     }
+    /// Only an expression with a zone counts, because other checks judge the indexes of older servers.
+    fn of_index(index: &IndexSpec) -> Option<&str> {
+        let mut parts = index.columns.iter().filter_map(|part| part.expression.as_deref());
+        parts.find(|text| split_time_zone(text).1.is_some())
+    }
     let (schema, mut expressions): (_, Vec<&str>) = match statement {
         DdlStatement::CreateTable(create) => {
             let checks = create
@@ -144,7 +160,9 @@ fn table_expressions(statement: &DdlStatement) -> Option<(&Name, Vec<&str>)> {
                 .map(|check| check.condition.as_str());
             (
                 &create.schema,
-                create.table.columns.iter().map(of_column).chain(checks).collect(),
+                (create.table.columns.iter().map(of_column).chain(checks))
+                    .chain(create.indexes.iter().filter_map(of_index))
+                    .collect(),
             )
         }
         DdlStatement::AlterTable { table, actions } => {
@@ -153,6 +171,7 @@ fn table_expressions(statement: &DdlStatement) -> Option<(&Name, Vec<&str>)> {
                     Some(of_column(column))
                 }
                 AlterAction::AddCheck(check) => Some(check.condition.as_str()),
+                AlterAction::AddIndex(index) => of_index(index),
                 AlterAction::SetDefault { default, is_expr, .. } => {
                     DefaultKind::new(default.as_deref(), *is_expr).expression()
                 }

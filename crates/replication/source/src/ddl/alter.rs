@@ -13,6 +13,7 @@
 use std::sync::Arc;
 
 use ilmenite_alter::AlterAction;
+use ilmenite_alter::schema::conversion_uses_time_zone;
 use ilmenite_alter::schema::rename_constraints;
 use ilmenite_auth::quote::{identifier, quoted};
 use ilmenite_catalog::{ColumnInfo, DefaultKind, ForeignKey, SchemaView, TableInfo};
@@ -21,13 +22,13 @@ use ilmenite_infoschema::default_text;
 use ilmenite_infoschema::show::partition_by;
 use ilmenite_table::{ExprOwner, TableExpr};
 use ilmenite_types::{Collation, Datum, FieldFlags, FieldType, TypeCode, time_zone};
-use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
 use super::clauses::clauses;
 use super::mysql_table::{MysqlTable, column_text, with_stored_spelling};
 use super::{Located, Script, UTC};
 use crate::schema_change::{RowSet, SchemaChange};
+use crate::time_zones::{replica_zone, utc_offset};
 
 /// The table of a replica as it goes through the logged statements.
 struct ReplicaTable<'a> {
@@ -92,7 +93,8 @@ pub(super) fn alter_table(
         log.run(&new.database, format!("TRUNCATE TABLE {}", new.quoted()));
     }
     let target = MysqlTable::of(&new.table, change.after);
-    let zone = utc_offset(&job.time_zone).filter(|_| uses_time_zone(&old.table, &new.table));
+    let converting = || utc_offset(&job.time_zone).filter(|_| uses_time_zone(&old.table, &new.table));
+    let zone = replica_zone(&new.table).or_else(converting);
     let mut replica = ReplicaTable {
         log,
         name: new,
@@ -176,23 +178,11 @@ fn continued<'t>(
         .filter_map(move |column| Some((earlier(column)?, column)))
 }
 
-/// Returns whether the change converts values between TIMESTAMP and another type.
+/// Returns whether the change converts values in a way that depends on the time zone.
 fn uses_time_zone(old: &TableInfo, new: &TableInfo) -> bool {
-    let is_instant = |column: &ColumnInfo| column.field_type.tp == TypeCode::Timestamp;
-    continued(old, new).any(|(was, column)| !column.is_generated() && is_instant(was) != is_instant(column))
-}
-
-/// Returns the zone as a UTC offset, or `None` if its offset varies. A replica may lack the time zone tables.
-pub fn utc_offset(zone: &str) -> Option<String> {
-    let zone = time_zone(zone).filter(|zone| zone.following(Timestamp::UNIX_EPOCH).next().is_none())?;
-    Some(offset_at(&zone, Timestamp::UNIX_EPOCH))
-}
-
-/// Returns the zone's UTC offset at `instant`, as a value of `time_zone`.
-pub(super) fn offset_at(zone: &TimeZone, instant: Timestamp) -> String {
-    let seconds = zone.to_offset(instant).seconds();
-    let (sign, minutes) = (if seconds < 0 { '-' } else { '+' }, seconds.abs() / 60);
-    format!("{sign}{:02}:{:02}", minutes / 60, minutes % 60)
+    continued(old, new).any(|(was, column)| {
+        !column.is_generated() && conversion_uses_time_zone(&was.field_type, &column.field_type)
+    })
 }
 
 /// Returns whether the statement could give existing rows other values on MySQL. `zone` is the job's zone.
@@ -211,9 +201,9 @@ pub(crate) fn converts_differently(old: &TableInfo, new: &TableInfo, zone: &str)
             || is_numbered
             || (!column.is_generated() && has_own_conversion(&was.field_type, &column.field_type))
     });
-    // MySQL computes generated columns in the statement's time zone, and Ilmenite in UTC.
-    let has_stored = new.public_columns().any(|column| column.generated.stored);
-    let has_usable_zone = utc_offset(zone).is_some_and(|offset| offset == UTC || !has_stored);
+    // MySQL uses the statement's time zone both for conversions and for the table's expressions.
+    let has_usable_zone =
+        utc_offset(zone).is_some_and(|offset| replica_zone(new).is_none_or(|own| own == offset));
     numbers_rows
         || converts
         || needs_reload_to_restore(old, new)

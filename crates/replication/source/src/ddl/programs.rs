@@ -15,9 +15,9 @@ use ilmenite_catalog::{
 use ilmenite_types::{Collation, time_zone};
 use jiff::Timestamp;
 
-use super::alter::{offset_at, utc_offset};
 use super::{Located, Script, UTC, qualified};
 use crate::schema_change::{LogAction, SchemaChange};
+use crate::time_zones::{offset_at, utc_offset};
 
 /// Logs the routines and events that the change has created, altered or dropped. `is_by_client` is whether a
 /// client's statement has defined them.

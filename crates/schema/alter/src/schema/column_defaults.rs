@@ -7,9 +7,7 @@
 use ilmenite_catalog::{ColumnInfo, GeneratedColumnInfo, GoSetMember, TableInfo};
 use ilmenite_error::Error;
 use ilmenite_table::{ExprOwner, TableExpr, lacks_default};
-use ilmenite_types::{TypeCode, time_zone};
-use jiff::Timestamp;
-use jiff::tz::Offset;
+use ilmenite_types::is_utc_name;
 
 use super::expressions::names_read;
 use super::subjob::SubJob;
@@ -88,7 +86,7 @@ pub(super) fn begin_fills(
         let (expression, reads) = match compile(after, new)?.filter(|compiled| !compiled.reads.is_empty()) {
             _ if lacks_value => ("NULL", Vec::new()),
             Some(compiled) => {
-                check_fill(after, new, &compiled, zone)?;
+                check_fill(new, &compiled, zone)?;
                 (
                     new.default.as_deref().unwrap_or_default(),
                     Vec::from_iter(names_read(&after.columns, &compiled)),
@@ -111,22 +109,16 @@ pub(super) fn begin_fills(
 
 /// Rejects a DEFAULT whose value for an existing row would depend on the session. Generated columns are
 /// computed without a session, in UTC.
-fn check_fill(table: &TableInfo, column: &ColumnInfo, compiled: &TableExpr, zone: &str) -> Result<()> {
+fn check_fill(column: &ColumnInfo, compiled: &TableExpr, zone: &str) -> Result<()> {
     if compiled.expr.is_volatile() {
         return Err(Error::unsafe_system_function().into());
     }
-    let is_timestamp = |at: &usize| table.columns[*at].field_type.tp == TypeCode::Timestamp;
-    let (reads_timestamp, writes_timestamp) = (
-        compiled.reads.iter().any(is_timestamp),
-        is_timestamp(&column.offset),
-    );
-    let is_copy = compiled.is_column() && reads_timestamp == writes_timestamp;
     let problem = match compiled.expr.depends_on_session(&[]) {
         Some(function) => {
             format!("calls {function}: add the column, update the rows, and then set the DEFAULT")
         }
-        None if (reads_timestamp || writes_timestamp) && !is_copy && !is_utc(zone) => {
-            "depends on the time zone: set time_zone to '+00:00' first".to_owned()
+        None if compiled.depends_on_time_zone(Some(&column.field_type)) && !is_utc_name(zone) => {
+            "depends on the time zone: add the column, update the rows, and then set the DEFAULT".to_owned()
         }
         None => return Ok(()),
     };
@@ -134,11 +126,4 @@ fn check_fill(table: &TableInfo, column: &ColumnInfo, compiled: &TableExpr, zone
         "add column '{}' with a DEFAULT that reads other columns and {problem}",
         column.name
     )))
-}
-
-fn is_utc(zone: &str) -> bool {
-    time_zone(zone).is_some_and(|zone| {
-        zone.to_offset(Timestamp::UNIX_EPOCH) == Offset::UTC
-            && zone.following(Timestamp::UNIX_EPOCH).next().is_none()
-    })
 }

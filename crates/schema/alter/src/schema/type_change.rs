@@ -16,8 +16,9 @@ use ilmenite_catalog::{
     CheckInfo, Checks, ColumnId, ColumnInfo, GeneratedColumnInfo, GoSetMember, IndexColumn, IndexInfo,
     PendingColumnRules, SchemaState, TableInfo,
 };
+use ilmenite_parser::with_time_zone;
 use ilmenite_table::OLD_VERSION_QUALIFIER;
-use ilmenite_types::{FieldFlags, FieldType, TypeCode};
+use ilmenite_types::{FieldFlags, FieldType, TypeCode, is_utc_name};
 
 use super::coexistence::begin_new_members;
 use super::column_diff::{TableColumnDiff, compare};
@@ -207,39 +208,21 @@ fn add_shadow_column(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zon
     shadow
 }
 
+/// Returns whether the conversion between two types depends on the time zone. A string can have a UTC offset.
+pub fn conversion_uses_time_zone(from: &FieldType, to: &FieldType) -> bool {
+    (from.tp == TypeCode::Timestamp) != (to.tp == TypeCode::Timestamp)
+        || ((to.is_time() || to.tp == TypeCode::Duration)
+            && (from.is_string() || from.elems.is_some() || from.tp == TypeCode::Json))
+}
+
 /// Returns the SQL expression that yields the column's current value for a shadow column of type `ty`.
 pub(super) fn conversion_expression(column: &ColumnInfo, ty: &FieldType, zone: &str) -> String {
-    let mut name = format!(
+    let name = format!(
         "`{OLD_VERSION_QUALIFIER}`.`{}`",
         column.name.original.replace('`', "``")
     );
-    let is_timestamp = |ty: &FieldType| ty.tp == TypeCode::Timestamp;
-    if is_timestamp(ty) && !column.field_type.is_time() {
-        // The assignment to the column removes excess digits, because a cast would always round them.
-        name = format!("CAST({name} AS DATETIME(6))");
-    }
-    let convert_tz = |what: &str, from: &str, to: &str| format!("CONVERT_TZ({what}, '{from}', '{to}')");
-    // CONVERT_TZ returns NULL for the zero date, which is the same in every time zone, so fall back to the
-    // original value.
-    let or_original = |value: String| format!("COALESCE({value}, {name})");
-    // Expressions in table definitions see TIMESTAMP values in UTC.
-    match (is_timestamp(&column.field_type), is_timestamp(ty)) {
-        (true, false) => or_original(convert_tz(&name, "+00:00", zone)),
-        (false, true) => {
-            // CONVERT_TZ does not convert a time before the minimum TIMESTAMP. In a zone east of UTC, the
-            // unconverted local time could be mistaken for a valid UTC TIMESTAMP, so the zone offset is
-            // subtracted explicitly.
-            let first = "'1970-01-01 00:00:01'";
-            let (first_in_zone, in_utc) = (
-                convert_tz(first, "+00:00", zone),
-                convert_tz(&name, zone, "+00:00"),
-            );
-            let early =
-                format!("TIMESTAMPADD(SECOND, TIMESTAMPDIFF(SECOND, {first_in_zone}, {first}), {name})");
-            or_original(format!("IF({name} < {first_in_zone}, {early}, {in_utc})"))
-        }
-        _ => name,
-    }
+    let has_zone = conversion_uses_time_zone(&column.field_type, ty) && !is_utc_name(zone);
+    with_time_zone(&name, has_zone.then_some(zone))
 }
 
 /// Adds a shadow index for each index that the statement rebuilds, or whose entries change because one of its

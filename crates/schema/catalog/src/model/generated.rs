@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ilmenite_types::{Collation, FieldType};
+use ilmenite_parser::split_time_zone;
+use ilmenite_types::{Collation, FieldType, is_utc_name};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{ColumnInfo, SchemaState, TableInfo};
@@ -104,6 +105,14 @@ impl TableInfo {
         columns
             .chain(conditions.map(|text| (&text[..], None)))
             .filter(|(text, _)| !text.is_empty())
+    }
+
+    /// Returns whether one of those expressions specifies a time zone other than UTC.
+    pub fn has_time_zones(&self) -> bool {
+        let mut zones = self
+            .row_expressions()
+            .filter_map(|(text, _)| split_time_zone(text).1);
+        zones.any(|zone| !is_utc_name(zone))
     }
 
     /// Returns the collation that `_utf8mb4'…'` has in the expressions of this table or view, unless an earlier

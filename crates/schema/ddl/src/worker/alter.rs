@@ -8,6 +8,7 @@ use ilmenite_alter::schema::{
 };
 use ilmenite_alter::{AlterAction, JobOrigin, JobWarning, Result, TableName};
 use ilmenite_catalog::{IndexInfo, LockMode, SchemaInfo, SchemaState, TableInfo};
+use ilmenite_store::cluster_version::SAFE_DEFAULTS;
 
 use super::local_indexes::begin_local_change;
 use super::step::Step;
@@ -31,6 +32,13 @@ impl Step<'_> {
             JobOrigin::Local => begin_local_change(&mut table, self.job, name, actions)?,
             _ => begin_alter(&mut table, self.job.id, actions, &self.job.time_zone)?,
         };
+        if table.has_time_zones() {
+            self.require_version(
+                SAFE_DEFAULTS,
+                "a type change that depends on a time zone other than UTC",
+            )
+            .await?;
+        }
         set_conversion_rules(
             &mut table,
             self.job.truncates_fractions,

@@ -10,7 +10,7 @@
 
 use ilmenite_alter::schema::{AllowedDifferences, link_foreign_key};
 use ilmenite_alter::{DdlError, DdlStatement, JobWarning, Result, TableName};
-use ilmenite_catalog::{ForeignKey, ForeignKeys, Meta, Name, SchemaInfo, SchemaState, TableId, TableInfo};
+use ilmenite_catalog::{ForeignKey, ForeignKeys, Name, SchemaInfo, SchemaState, TableId, TableInfo};
 use ilmenite_error::Error;
 use ilmenite_store::cluster_version::SAFE_DEFAULTS;
 
@@ -70,15 +70,8 @@ impl Step<'_> {
         };
         (self.job.schema_id, self.job.table_id) = *first;
         (self.job.schema_state, self.job.postpones) = (SchemaState::WriteOnly, false);
-        let found = Meta::new(self.txn).read().cluster_version().await?;
-        if found < SAFE_DEFAULTS.number {
-            return Err(ilmenite_catalog::Error::UpgradePending {
-                feature: "validating the foreign keys of a returning table (foreign_key_checks = 1)".into(),
-                needed: SAFE_DEFAULTS.number,
-                found,
-            }
-            .into());
-        }
+        let feature = "validating the foreign keys of a returning table (foreign_key_checks = 1)";
+        self.require_version(SAFE_DEFAULTS, feature).await?;
         self.job.start_plan(JobPlan::Scan);
         Ok(true)
     }

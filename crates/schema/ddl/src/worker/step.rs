@@ -8,6 +8,7 @@ use ilmenite_alter::schema::{
 };
 use ilmenite_alter::{DdlError, DdlStatement, JobWarning, NewDatabase, Result, TableName};
 use ilmenite_catalog::{Meta, Name, SchemaInfo, SchemaState, SchemaVersion, TableId, TableInfo};
+use ilmenite_store::cluster_version::ClusterVersion;
 use ilmenite_store::{Timestamp, Transaction};
 
 use super::outcome::StepAction;
@@ -459,6 +460,24 @@ impl<'a> Step<'a> {
             self.mark_done(if adds { SchemaState::Public } else { state });
         }
         Ok(())
+    }
+
+    /// Fails if the cluster's version is below the one that `feature` needs.
+    pub(super) async fn require_version(&mut self, version: ClusterVersion, feature: &str) -> Result<()> {
+        let (found, needed) = (
+            Meta::new(self.txn).read().cluster_version().await?,
+            version.number,
+        );
+        if found >= needed {
+            return Ok(());
+        }
+        let feature = feature.into();
+        Err(ilmenite_catalog::Error::UpgradePending {
+            feature,
+            needed,
+            found,
+        }
+        .into())
     }
 
     pub(super) fn delete_indexes(&mut self, table: &TableInfo, ids: &[i64]) -> Result<()> {

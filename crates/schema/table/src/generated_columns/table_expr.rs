@@ -6,7 +6,9 @@ use ilmenite_catalog::{ColumnInfo, SchemaState, TableInfo};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{BoundSubquery, BuildOptions, ColumnName, EvalContext, Expr, ExprBuilder, Op, Scope};
 use ilmenite_parser::sql::{Cast, CastType, Expr as Ast, Query};
-use ilmenite_types::{Collation, Datum, FieldFlags, FieldType, TypeCode, is_utc, time_zone};
+use ilmenite_types::{
+    Collation, Datum, FieldFlags, FieldType, TypeCode, is_utc, portable_zone_name, time_zone,
+};
 use jiff::tz::TimeZone;
 
 /// The schema object that an expression belongs to, with its name. Each kind of object has its own error
@@ -70,8 +72,8 @@ struct TableColumnScope<'a> {
     columns: &'a [ColumnInfo],
     owner: ExprOwner<'a>,
     reader: ReferencingObject,
-    /// The name of the expression's time zone, unless it is UTC.
-    zone: Option<&'a str>,
+    /// Whether the expression has a time zone other than UTC.
+    has_zone: bool,
 }
 
 /// The schema state of the object whose expression is being compiled. During a schema change, it determines
@@ -137,10 +139,12 @@ impl Scope for TableColumnScope<'_> {
         };
         let ty = column.field_type.clone();
         let read = Expr::column(column.offset, ty, &column.name.original);
-        Ok(match self.zone {
-            Some(zone) if column.field_type.tp == TypeCode::Timestamp => read.into_local_time(zone),
-            _ => read,
-        })
+        Ok(
+            match self.has_zone && column.field_type.tp == TypeCode::Timestamp {
+                true => read.into_local_time(),
+                false => read,
+            },
+        )
     }
 
     fn subquery(&mut self, _: &Query, _: ilmenite_expr::SubqueryUse) -> Result<BoundSubquery> {
@@ -182,6 +186,14 @@ impl ExprOwner<'_> {
 }
 
 impl TableExpr {
+    /// Returns whether a stored expression depends on the time zone and specifies none. `column` is the type of the
+    /// column that stores its value.
+    pub fn lacks_zone(table: &TableInfo, text: &str, column: Option<&FieldType>) -> bool {
+        ilmenite_parser::split_time_zone(text).1.is_none()
+            && TableExpr::new(table, text, ExprOwner::Index(""))
+                .is_ok_and(|expr| expr.depends_on_time_zone(column))
+    }
+
     /// Compiles an expression from the SQL text stored in the catalog. The result does not depend on any
     /// session settings.
     pub fn new(table: &TableInfo, text: &str, owner: ExprOwner<'_>) -> Result<Self> {
@@ -205,7 +217,7 @@ impl TableExpr {
             columns: &table.columns,
             owner,
             reader,
-            zone: zone_name.filter(|_| zone.is_some()),
+            has_zone: zone.is_some(),
         };
         let collation = table.literal_collation();
         let options = BuildOptions {
@@ -290,13 +302,24 @@ impl TableExpr {
 
     /// Returns whether the value may differ between time zones. `column` is the type of the column that stores it.
     pub fn depends_on_time_zone(&self, column: Option<&FieldType>) -> bool {
-        match column.or(self.array.as_ref()) {
+        match column.filter(|ty| !ty.array) {
             Some(ty) if ty.tp == TypeCode::Timestamp => {
                 !self.is_column() || self.expr.field_type().tp != TypeCode::Timestamp
             }
-            Some(ty) if ty.is_time() && self.expr.may_have_utc_offset() => true,
+            Some(ty) if (ty.is_time() || ty.tp == TypeCode::Duration) && self.expr.may_have_utc_offset() => {
+                true
+            }
             _ => self.expr.depends_on_time_zone(),
         }
+    }
+
+    /// Returns whether a session in `zone` computes the same values with this expression.
+    pub fn agrees_with_zone(&self, zone: &TimeZone) -> bool {
+        let is_same = match &self.zone {
+            Some(own) => portable_zone_name(own) == portable_zone_name(zone),
+            None => is_utc(zone),
+        };
+        is_same || !self.expr.depends_on_time_zone()
     }
 
     /// Evaluates the expression as a condition.

@@ -22,6 +22,8 @@ async fn generated_columns_use_the_zone_of_their_definition() {
         ("INT", "ts = '2024-02-29 21:00:00+01:00'", "1"),
         ("INT", "dt = '2024-02-29 21:00:00+01:00'", "1"),
         ("DATE", "DATE(iso)", "2024-03-01"),
+        ("INT", "HOUR(iso)", "5"),
+        ("TIME", "CAST(iso AS TIME)", "05:00:00"),
         ("DATETIME", "iso", "2024-03-01 05:00:00"),
         ("DATETIME", "FROM_UNIXTIME(id)", "1970-01-01 09:00:01"),
     ] {
@@ -124,6 +126,94 @@ async fn only_an_expression_that_depends_on_the_zone_records_one() {
     assert_eq!(
         fails(s, "ALTER TABLE t ADD x INT AS (HOUR(a) USING TIME ZONE 'Mars')").await,
         1298
+    );
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_type_change_converts_like_an_assignment_in_the_sessions_zone() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    ok(s, "SET time_zone = 'Europe/Berlin'").await;
+    for (from, value, to, expected) in [
+        (
+            "TEXT",
+            "2024-03-01 12:00:00+09:00",
+            "TIMESTAMP",
+            Ok("2024-03-01 04:00:00"),
+        ),
+        (
+            "TEXT",
+            "2024-03-01T03:00:00Z",
+            "DATETIME",
+            Ok("2024-03-01 04:00:00"),
+        ),
+        ("TEXT", "2024-02-29 23:30:00+00:00", "DATE", Ok("2024-03-01")),
+        (
+            "TEXT",
+            "2024-03-01 12:00:00",
+            "TIMESTAMP",
+            Ok("2024-03-01 12:00:00"),
+        ),
+        ("TIMESTAMP", "2024-03-01 00:30:00", "BIGINT", Ok("20240301003000")),
+        ("DATETIME", "2026-03-29 02:30:00", "TIMESTAMP", Err(1292)),
+        ("DATETIME", "1970-01-01 00:30:00", "TIMESTAMP", Err(1292)),
+    ] {
+        ok(s, &format!("CREATE TABLE t (c {from})")).await;
+        ok(s, &format!("INSERT INTO t VALUES ('{value}')")).await;
+        let change = format!("ALTER TABLE t MODIFY c {to}");
+        match expected {
+            Ok(expected) => {
+                ok(s, &change).await;
+                assert_eq!(rows(s, "SELECT c FROM t").await, [expected], "{value} to {to}");
+            }
+            Err(code) => assert_eq!(fails(s, &change).await, code, "{value} to {to}"),
+        }
+        ok(s, "DROP TABLE t").await;
+    }
+    ok(s, "CREATE TABLE t (c TEXT, n INT)").await;
+    for default in ["c", "FROM_UNIXTIME(n)"] {
+        assert_eq!(
+            fails(s, &format!("ALTER TABLE t ADD d DATETIME DEFAULT ({default})")).await,
+            8200
+        );
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_expression_in_utc_stays_in_utc_on_a_server_in_another_zone() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    ok(s, "SET GLOBAL time_zone = '+00:00', SESSION time_zone = '+00:00'").await;
+    ok(
+        s,
+        "CREATE TABLE t (iso CHAR(30), n INT AS (LENGTH(iso)), KEY ((HOUR(iso))), CHECK (HOUR(iso) > 9))",
+    )
+    .await;
+    ok(s, "INSERT INTO t (iso) VALUES ('2024-02-29 20:00:00+00:00')").await;
+    assert!(
+        !rows(s, "SHOW CREATE TABLE t")
+            .await
+            .concat()
+            .contains("TIME ZONE")
+    );
+    ok(
+        s,
+        "SET GLOBAL time_zone = 'Asia/Tokyo', SESSION time_zone = 'Asia/Tokyo'",
+    )
+    .await;
+    assert_eq!(rows(s, "SELECT COUNT(*) FROM t WHERE HOUR(iso) = 5").await, ["1"]);
+    let definition = rows(s, "SHOW CREATE TABLE t").await.concat();
+    assert_eq!(
+        definition.matches("USING TIME ZONE 'UTC'").count(),
+        2,
+        "{definition}"
+    );
+    let constant = r#"JSON_EXTRACT('["2024-02-29 20:00:00+00:00"]', '$[0]')"#;
+    assert_eq!(
+        rows(s, &format!("SELECT CAST({constant} AS DATETIME)")).await,
+        ["2024-03-01 05:00:00"]
     );
     node.stop().await;
 }

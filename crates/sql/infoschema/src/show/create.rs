@@ -60,6 +60,7 @@ pub(super) async fn table(ctx: &SessionContext, name: &TableName) -> Result<RowS
         ("Create Table", "longtext not null"),
     ]));
     let implied = |charset: &Charset| ctx.vars.collation_of(charset);
+    let info = super::expression_zones::with_explicit_zones(ctx, &info);
     let mut text = table_text(&info, found.schema(), next, &ctx.vars.time_zone, &implied);
     if ctx.temp_tables.has(info.id) {
         text.insert_str("CREATE ".len(), "TEMPORARY ");
@@ -82,10 +83,17 @@ pub(super) fn view(ctx: &SessionContext, database: &str, table: &TableInfo) -> R
         ("collation_connection", "varchar(64) not null"),
     ]));
     let text = create_view_text(&table.name.original, view);
+    // A dump declares this character set for the text, which is in UTF-8.
+    let is_converted = Charset::by_name(&table.charset).is_some_and(|charset| !charset.is_kept());
+    let client_charset = if is_converted && !text.is_ascii() {
+        "utf8mb4"
+    } else {
+        &table.charset
+    };
     rows.rows.push(vec![
         Datum::text(&table.name.original),
         Datum::text(text),
-        Datum::text(&table.charset),
+        Datum::text(client_charset),
         Datum::text(&table.collate),
     ]);
     Ok(rows)
@@ -445,9 +453,10 @@ pub fn key_line(key: &Key<'_>) -> String {
         let _ = write!(line, " COMMENT {}", quoted(key.comment));
     }
     if !key.condition.is_empty() {
-        // Comments cannot be nested.
+        // Clients strip TiDB's kind of comment, which would silently make this an index on all rows. Comments cannot
+        // be nested.
         let (condition, zone) = split_time_zone(key.condition);
-        line += &with_time_zone(&format!(" /*T![partial_index] WHERE {condition} */"), zone);
+        line += &with_time_zone(&format!(" /*!999901 WHERE {condition} */"), zone);
     }
     if key.primary && !key.clustered {
         line.push_str(" /*T![clustered_index] NONCLUSTERED */");

@@ -6,7 +6,7 @@ use ilmenite_catalog::{ColumnInfo, IndexInfo, SchemaState, TableInfo};
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, EvalContext, Expr, Op};
 use ilmenite_table::{ExprOwner, TableExpr};
-use ilmenite_types::{Datum, TypeCode, is_utc, portable_zone_name};
+use ilmenite_types::{Datum, TypeCode, is_utc};
 
 use super::Planner;
 use crate::condition::split_and;
@@ -60,7 +60,9 @@ impl Planner<'_> {
                 if made.array.is_some() || (may_lack && !is_null_of_nulls(&made.expr, info.columns.len())) {
                     continue;
                 }
-                if column.generated.hidden || holds(column, &made.expr) {
+                if (column.generated.hidden || holds(column, &made.expr))
+                    && made.agrees_with_zone(&self.env.eval.time_zone)
+                {
                     let indexed = IndexedExpression {
                         column: column.offset,
                         expr: made.expr,
@@ -96,6 +98,9 @@ impl Planner<'_> {
         let Ok(made) = TableExpr::new(&table.info, &index.condition, owner) else {
             return false;
         };
+        if !made.agrees_with_zone(&self.env.eval.time_zone) {
+            return false;
+        }
         let mut needed = Vec::new();
         split_and(made.expr, &mut needed);
         needed.iter().all(|needed| {
@@ -185,13 +190,12 @@ fn past_collate(expr: &Expr) -> &Expr {
 
 /// Returns whether the query expression `expr` computes the same value as the index expression `indexed`.
 /// Literals have the session's collation, so a literal's collation is ignored unless it determines the
-/// collation of the result.
+/// collation of the result. The caller has checked `TableExpr::agrees_with_zone`.
 pub(super) fn is_same(planner: &Planner<'_>, source: usize, indexed: &Expr, expr: &Expr) -> bool {
     let types = (indexed.field_type(), expr.field_type());
     let (indexed, expr) = (past_collate(indexed), past_collate(expr));
-    if let Some((column, zone)) = indexed.as_local_time() {
-        return is_same_column(planner, source, column, expr)
-            && *zone == Datum::text(portable_zone_name(&planner.env.eval.time_zone));
+    if let Some(column) = indexed.as_local_time() {
+        return is_same_column(planner, source, column, expr);
     }
     match (&indexed.op, &expr.op) {
         (Op::Column { .. }, _) => {

@@ -29,11 +29,14 @@ impl Planner<'_> {
             for column in info.columns.iter().filter(|column| column.field_type.array) {
                 if is_indexed(info, column) {
                     let owner = ExprOwner::Column(&column.name.original);
-                    self.arrays.push(IndexedArray {
-                        source: at,
-                        column: column.offset,
-                        document: TableExpr::new(info, &column.generated.expression, owner)?.expr,
-                    });
+                    let made = TableExpr::new(info, &column.generated.expression, owner)?;
+                    if made.agrees_with_zone(&self.env.eval.time_zone) {
+                        self.arrays.push(IndexedArray {
+                            source: at,
+                            column: column.offset,
+                            document: made.expr,
+                        });
+                    }
                 }
             }
         }

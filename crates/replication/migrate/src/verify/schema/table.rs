@@ -116,8 +116,8 @@ pub(super) async fn describe(sides: &mut Sides<'_>, side: Side, table: &ObjectNa
         properties.add("the default collation", current_name(&text(&row[0])));
     }
     if has(options, "PARTITION") {
-        let expression = original(&sql, group(after(options, "PARTITION")).0);
-        properties.add("the partitioning expression", expression).notation = Notation::Expression;
+        let text = original(&sql, group(after(options, "PARTITION")).0);
+        properties.add("the partitioning expression", text).notation = Notation::Expression;
         describe_partitions(sides, side, &of_table, &mut properties).await?;
     }
     Ok(properties)
@@ -207,7 +207,10 @@ impl ElementReader<'_> {
             normal(attribute("UPDATE")).replace("()", ""),
         );
         properties
-            .add(of("expression"), original(self.sql, group(after(tokens, "AS")).0))
+            .add(
+                of("expression"),
+                expression(self.sql, group(after(tokens, "AS")).0),
+            )
             .notation = Notation::Expression;
         let default = without_parentheses(attribute("DEFAULT"));
         match constant(default) {
@@ -241,7 +244,7 @@ impl ElementReader<'_> {
         };
         let check = self
             .properties
-            .add(format!("the {kind} {name}"), original(self.sql, condition));
+            .add(format!("the {kind} {name}"), expression(self.sql, condition));
         (check.notation, check.constraint) = (Notation::Expression, Some(kind));
         check.is_optional = match self.server.flavor {
             Flavor::MySql => self.server.version < (8, 0, 16),
@@ -285,11 +288,11 @@ impl ElementReader<'_> {
                 ""
             };
             if part.first().is_some_and(|first| first.is("(")) {
-                let expression = self.properties.add(
+                let property = self.properties.add(
                     format!("part {number} of the index {name}"),
-                    original(self.sql, group(part).0),
+                    expression(self.sql, group(part).0),
                 );
-                (expression.notation, expression.is_optional) = (Notation::Expression, true);
+                (property.notation, property.is_optional) = (Notation::Expression, true);
                 printed.push(format!("(...){direction}"));
             } else {
                 printed.push(normal(until(part, &["DESC"])) + direction);
@@ -309,5 +312,16 @@ impl ElementReader<'_> {
         self.properties
             .add(format!("the index {name}"), value.trim_start())
             .is_optional = is_optional;
+    }
+}
+
+/// Returns the text of an expression without its time zone, which only this server records. A different zone shows in
+/// the rows.
+fn expression<'a>(sql: &'a str, tokens: Tokens<'_>) -> &'a str {
+    match tokens {
+        [rest @ .., using, time, zone, _] if using.is("USING") && time.is("TIME") && zone.is("ZONE") => {
+            original(sql, rest)
+        }
+        _ => original(sql, tokens),
     }
 }

@@ -159,11 +159,11 @@ impl RowExtenderState {
     /// Evaluates computed column `at` for the whole chunk. Returns `None` if the column has special rules, if its
     /// intermediate values may be long, or if a row fails.
     fn vectorized_values(&self, at: usize, chunk: &ColumnChunk) -> Option<Arc<Column>> {
-        let (column, context) = (&self.plan.computed[at], &self.plan.context);
+        let column = &self.plan.computed[at];
+        let context = &*column.in_own_zone(&self.plan.context);
         let has_special_rules = self.plan.retained[at].is_some()
             || (column.is_shadow && self.has_special_shadow_rows(column, chunk))
             || column.truncating_context.is_some()
-            || column.zone.is_some()
             || column.requires_member_names;
         if has_special_rules || !column.value.is_bounded_by_its_columns() {
             return None;
