@@ -2,6 +2,7 @@
 //! tested in the `system` target, and `input/README.md` describes them all.
 
 mod dumps;
+mod formats;
 mod history;
 mod rounding;
 
