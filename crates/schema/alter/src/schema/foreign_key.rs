@@ -105,15 +105,27 @@ pub(super) fn implicit_index_changes(table: &TableInfo, action: &AlterAction) ->
                 .iter()
                 .map(|name| Some(table.column(&name.lower)?.id))
                 .collect();
-            if ids.is_some_and(|ids| table.path_by(&ids).is_some()) {
+            let key = implicit_index_spec(spec);
+            if ids
+                .and_then(|ids| table.path_by(&ids))
+                .is_some_and(|path| !is_misnamed(table, path, &key))
+            {
                 return Vec::new();
             }
-            let key = implicit_index_spec(spec);
             let shorter = replaced_by(&key).into_iter().map(drop);
             shorter.chain([AlterAction::AddIndex(key.clone())]).collect()
         }
         _ => Vec::new(),
     }
+}
+
+/// Returns whether `path` is an implicit index that MySQL would replace with `new`, which differs only in its name.
+fn is_misnamed(table: &TableInfo, path: KeyPath, new: &IndexSpec) -> bool {
+    let (KeyPath::Index(id), Some(name)) = (path, &new.name) else {
+        return false;
+    };
+    let is_equal = |index: &IndexInfo| index.implicit && index.columns.len() == new.columns.len();
+    table.index_by_id(id).is_some_and(is_equal) && table.index(&name.lower).is_none()
 }
 
 /// Returns the number in a generated constraint name of the form `<table>_<kind>_<number>`, where `kind` is
