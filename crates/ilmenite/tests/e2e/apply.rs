@@ -5,7 +5,9 @@ use std::path::Path;
 use ilmenite_testkit::data_directory;
 use serde_json::Value;
 
-use crate::support::migration_files::{apply, assert_same, contents, control, fill, submit};
+use crate::support::migration_files::{
+    apply, assert_same, contents, control, fill, history, submit, submit_around,
+};
 use crate::support::{Server, connect_as, job, number, refused, rows, run, value};
 
 fn write(directory: &Path, name: &str, text: &str) {
@@ -134,44 +136,37 @@ async fn irreversible_statement_needs_to_be_allowed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_that_arrive_before_not_null_are_filled() {
+async fn not_null_never_repeats_an_update() {
     let server = Server::start().await;
-    let (conn, gate) = (&mut server.connect().await, &mut server.connect().await);
+    let conn = &mut server.connect().await;
     run(
         conn,
         "CREATE TABLE t (id INT PRIMARY KEY, a INT); INSERT INTO t VALUES (1, 1)",
     )
     .await;
-    let text = "ALTER TABLE t ADD b INT; UPDATE t SET b = a * 2, a = a + 1; DO GET_LOCK('gate', 600); \
-                ALTER TABLE t MODIFY b INT NOT NULL";
-    for (late_row, is_filled) in [("(2, NULL, NULL)", false), ("(3, 5, NULL)", true)] {
-        run(gate, "DO GET_LOCK('gate', 600)").await;
-        let id = submit(conn, "fill.sql", text).await;
-        job::wait_for(conn, id, 120, "the gate", |job| {
-            job.comments.contains("statement 3 of 4")
-        })
-        .await;
-        run(
-            gate,
-            &format!("INSERT INTO t VALUES {late_row}; DO RELEASE_LOCK('gate')"),
-        )
-        .await;
-        let outcome = control(conn, "WAIT FOR", id).await;
-        if is_filled {
-            assert_eq!(
-                rows(conn, "SELECT * FROM t").await,
-                [["1", "2", "2"], ["3", "5", "10"]],
-                "{outcome}"
-            );
-        } else {
-            assert!(
-                outcome.contains("the application still writes NULLs"),
-                "{outcome}"
-            );
-            assert_eq!(number(conn, "SELECT SUM(id) + SUM(a) FROM t").await, 4);
-            run(conn, "DELETE FROM t WHERE id = 2").await;
-        }
-    }
+    let (late_row, not_null) = (
+        "INSERT INTO t (id, a) VALUES (2, 5)",
+        "ALTER TABLE t MODIFY b INT NOT NULL",
+    );
+    let (_, outcome) = submit_around(
+        conn,
+        "ALTER TABLE t ADD b INT; UPDATE t SET b = a * 2",
+        late_row,
+        not_null,
+    )
+    .await;
+    assert!(
+        outcome.contains("a DEFAULT that reads other columns"),
+        "{outcome}"
+    );
+    assert_eq!(rows(conn, "SELECT * FROM t").await, [["1", "1"], ["2", "5"]]);
+
+    let (late_row, add) = (
+        "INSERT INTO t (id, a) VALUES (3, 7)",
+        "ALTER TABLE t ADD b INT DEFAULT (a * 2)",
+    );
+    assert_eq!(submit_around(conn, add, late_row, not_null).await.1, "successful");
+    assert_eq!(rows(conn, "SELECT b FROM t").await, [["2"], ["10"], ["14"]]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -342,6 +337,7 @@ async fn rollback_restores_the_foreign_keys_of_dropped_tables() {
     run(conn, "DELETE FROM p").await;
     let outcome = control(conn, "UNDO", id).await;
     assert!(outcome.contains("on test.c has failed: Cannot add"), "{outcome}");
+    assert_eq!(history(conn).await, ["drop.sql incomplete"]);
     run(conn, "INSERT INTO p VALUES (1)").await;
     assert_eq!(control(conn, "UNDO", id).await, "successful");
     assert_same(&contents(conn).await, &before, "the continued undo");
@@ -382,7 +378,7 @@ async fn orphans_of_a_file_do_not_block_its_reversal() {
     let id = submit(conn, "1.sql", text).await;
     assert_eq!(control(conn, "WAIT FOR", id).await, "successful");
     run(conn, "INSERT INTO c VALUES (2)").await;
-    assert_eq!(control(conn, "UNDO", id).await, "successful");
+    assert!(control(conn, "UNDO", id).await.contains("is incomplete"));
     assert_eq!(rows(conn, "SELECT * FROM p").await, [["1", "0"], ["2", "1"]]);
 
     let before = contents(conn).await;

@@ -3,8 +3,8 @@
 use mysql_async::Conn;
 
 use crate::support::cluster::Cluster;
-use crate::support::migration_files::{assert_same, contents, control, fill};
-use crate::support::{Server, code, connect_as, job, number, rows, run, value};
+use crate::support::migration_files::{assert_same, contents, control, fill, submit};
+use crate::support::{Server, code, connect_as, job, number, rows, run};
 
 async fn setup(conn: &mut Conn) {
     for sql in [
@@ -47,6 +47,14 @@ async fn batches_equal_one_statement_and_are_undone(conn: &mut Conn) {
         "UPDATE words SET v = v + 1 WHERE n <> 1",
         "UPDATE heap SET v = v + 1 WHERE v < 2",
         "DELETE FROM heap",
+        "UPDATE t SET n = n + 1 WHERE g = 6",
+        "UPDATE t SET n = (SELECT m FROM (SELECT MAX(n) + 1 m FROM t) x)",
+        "DELETE FROM t WHERE id NOT IN (SELECT t + 50 FROM child)",
+        "UPDATE child JOIN t ON child.t = t.id SET n = n + child.t",
+        "UPDATE t LEFT JOIN (SELECT v, COUNT(*) c FROM heap GROUP BY v) g ON g.v = t.n SET n = g.c",
+        "DELETE words FROM heap, words WHERE heap.id = words.id AND heap.v = 1",
+        "INSERT INTO log SELECT CONCAT(n, '-', COUNT(*)) FROM t GROUP BY n, id % 9",
+        "INSERT INTO t (id, n) SELECT id + 450, n FROM t s ON DUPLICATE KEY UPDATE n = t.n + 100",
     ] {
         run(conn, &format!("BEGIN; {statement}")).await;
         let expected = tables(conn).await;
@@ -107,14 +115,17 @@ async fn statement_that_depends_on_its_batches_is_refused() {
         ("DELETE FROM t ORDER BY n", "ORDER BY"),
         ("UPDATE t SET n = (@a := n)", "assigns a variable"),
         ("UPDATE t SET n = RAND(1)", "RAND"),
-        ("UPDATE t JOIN child ON child.t = t.id SET n = 1", "joins"),
         (
-            "UPDATE t SET n = (SELECT m FROM (SELECT MAX(n) m FROM t) x)",
-            "earlier batches",
+            "UPDATE t JOIN child ON child.t = t.id SET n = 1, t = 1",
+            "several tables",
+        ),
+        (
+            "DELETE FROM t WHERE RAND() < 0.5 AND id IN (SELECT t FROM child)",
+            "twice",
         ),
         ("UPDATE child SET t = 1", "a trigger moves"),
         ("DELETE FROM tree WHERE up IS NULL", "SET NULL"),
-        ("INSERT INTO log VALUES (1)", "UPDATE or DELETE"),
+        ("INSERT INTO log VALUES (1)", "a list of values"),
     ] {
         let (_, message) = code(conn, &format!("BATCH LIMIT 10 {statement}")).await;
         assert!(message.contains(reason), "{statement}: {message}");
@@ -148,19 +159,30 @@ async fn statement_that_depends_on_its_batches_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn undo_leaves_newer_writes_alone_and_lists_them() {
+async fn undo_keeps_newer_writes_and_lists_the_conflicts() {
     let server = Server::start().await;
     let conn = &mut server.connect().await;
     setup(conn).await;
     run(conn, "BATCH LIMIT 100 UPDATE t SET n = -1, u = -u").await;
     let id = last_job(conn).await;
     run(conn, "UPDATE t SET n = 77 WHERE id = 200; DELETE FROM t WHERE id = 300; INSERT INTO t (id, u) VALUES (900, 400)").await;
+    assert!(control(conn, "UNDO", id).await.contains("is incomplete"));
+    let changed = "SELECT id, n, u FROM t WHERE id <= 500 AND (n <> id % 7 OR u <> id) ORDER BY id";
+    assert_eq!(
+        rows(conn, changed).await,
+        [["200", "77", "200"], ["400", "-1", "-400"]]
+    );
+    let listed = "SELECT HANDLES, OLD_VALUES, NEW_VALUES, PRESENT_VALUES FROM information_schema.ddl_conflicts ORDER BY 1";
+    let conflicts = rows(conn, listed).await;
+    assert_eq!(conflicts[0], ["200", "n=4", "n=-1", "n=77"]);
+    assert_eq!((conflicts.len(), &*conflicts[1][0]), (2, "400"));
+    run(
+        conn,
+        "UPDATE t SET n = 4 WHERE id = 200; DELETE FROM t WHERE id = 900",
+    )
+    .await;
     assert_eq!(control(conn, "UNDO", id).await, "successful");
-    assert!(value(conn, "SHOW COUNT(*) WARNINGS").await != "0");
-    let changed = "SELECT id, n FROM t WHERE id <= 500 AND (n <> id % 7 OR u <> id) ORDER BY id";
-    assert_eq!(rows(conn, changed).await, [["200", "77"], ["400", "-1"]]);
-    let listed = "SELECT HANDLES FROM information_schema.ddl_conflicts ORDER BY 1";
-    assert_eq!(rows(conn, listed).await, [["200"], ["300"], ["400"]]);
+    assert!(rows(conn, changed).await.is_empty() && rows(conn, listed).await.is_empty());
     assert!(control(conn, "UNDO", id).await.contains("already been undone"));
 
     run(
@@ -200,4 +222,150 @@ async fn backfill_waits_without_locks_and_can_be_paused_and_cancelled() {
             ),
         }
     }
+}
+
+/// Starts a backfill that waits at the row `id` of `table`, which `other` has locked, and returns its job.
+async fn blocked_backfill(
+    conn: &mut Conn,
+    other: &mut Conn,
+    (table, id): (&str, u32),
+    statement: &str,
+) -> i64 {
+    run(
+        other,
+        &format!("BEGIN; SELECT * FROM {table} WHERE id = {id} FOR UPDATE"),
+    )
+    .await;
+    run(conn, "SET ilmenite_ddl_async = ON").await;
+    let job = number(conn, &format!("BATCH LIMIT 20 {statement}")).await;
+    run(conn, "SET ilmenite_ddl_async = OFF").await;
+    let blockers = format!("SELECT COUNT(*) FROM information_schema.ddl_blockers WHERE JOB_ID = {job}");
+    let waiting = async {
+        while number(conn, &blockers).await == 0 {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+    };
+    crate::support::within(120, "the blocker", waiting).await;
+    job
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocked_batch_can_be_forced() {
+    let server = Server::start().await;
+    let (conn, other) = (&mut server.connect().await, &mut server.connect().await);
+    setup(conn).await;
+    let id = blocked_backfill(conn, other, ("t", 250), "UPDATE t SET n = -1").await;
+    assert_eq!(control(conn, "FORCE", id).await, "successful");
+    assert_eq!(control(conn, "WAIT FOR", id).await, "successful");
+    assert_eq!(number(conn, "SELECT SUM(n) FROM t").await, -500);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn subqueries_and_joins_see_the_data_from_before_the_statement() {
+    let server = Server::start().await;
+    let (conn, other) = (&mut server.connect().await, &mut server.connect().await);
+    setup(conn).await;
+    for statement in [
+        "UPDATE t SET n = (SELECT SUM(v) FROM heap) + u",
+        "UPDATE t JOIN (SELECT SUM(v) s FROM heap) h SET n = s + u",
+        "UPDATE t SET n = u + (SELECT SUM(v) FROM heap WHERE heap.id > -t.id)",
+    ] {
+        let sum = number(conn, "SELECT SUM(v) FROM heap").await;
+        let id = blocked_backfill(conn, other, ("t", 250), statement).await;
+        run(
+            other,
+            "UPDATE heap SET v = v + 1; UPDATE t SET u = u + 1000 WHERE id = 400; COMMIT",
+        )
+        .await;
+        assert_eq!(control(conn, "WAIT FOR", id).await, "successful");
+        assert_eq!(
+            rows(conn, "SELECT DISTINCT n - u FROM t").await,
+            [[sum.to_string()]],
+            "{statement}"
+        );
+    }
+    // The row that arrives has a parent that the subquery does not see.
+    let id = blocked_backfill(
+        conn,
+        other,
+        ("t", 250),
+        "DELETE FROM t WHERE id NOT IN (SELECT t FROM child)",
+    )
+    .await;
+    run(other, "DELETE FROM t WHERE id = 400; INSERT INTO t (id) VALUES (0), (501); INSERT INTO child VALUES (999, 501); COMMIT").await;
+    assert_eq!(control(conn, "WAIT FOR", id).await, "successful");
+    assert_eq!(number(conn, "SELECT COUNT(*) FROM t").await, 102);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_that_move_or_are_exchanged_fail_a_backfill() {
+    let server = Server::start().await;
+    let (conn, other) = (&mut server.connect().await, &mut server.connect().await);
+    let partitions =
+        "PARTITION BY RANGE (id) (PARTITION a VALUES LESS THAN (150), PARTITION b VALUES LESS THAN (1000))";
+    run(
+        conn,
+        &format!(
+            "CREATE TABLE r (id INT PRIMARY KEY, v INT) {partitions}; {}",
+            fill("r", 200, "1")
+        ),
+    )
+    .await;
+    run(conn, "CREATE TABLE s (id INT PRIMARY KEY, v INT); INSERT INTO s VALUES (160, 1); DELETE FROM r WHERE id = 170").await;
+    let (multiply, values) = (
+        "UPDATE r SET v = v * 100",
+        "SELECT v, COUNT(*) FROM r GROUP BY v ORDER BY v",
+    );
+    for (change, expected) in [
+        (
+            "ALTER TABLE r ADD PARTITION (PARTITION c VALUES LESS THAN (2000))",
+            "successful",
+        ),
+        ("ALTER TABLE r EXCHANGE PARTITION b WITH TABLE s", "repartitioned"),
+    ] {
+        let text = format!("BATCH LIMIT 20 {multiply}");
+        run(other, "BEGIN; SELECT * FROM r WHERE id = 100 FOR UPDATE").await;
+        let id = submit(conn, change, &text).await;
+        job::wait_for(conn, id, 120, "the locked row", |job| job.row_count == 99).await;
+        control(conn, "PAUSE", id).await;
+        job::wait_for(conn, id, 120, "the pause", |job| job.state == "paused").await;
+        run(other, &format!("ROLLBACK; {change}")).await;
+        control(conn, "RESUME", id).await;
+        let outcome = control(conn, "WAIT FOR", id).await;
+        assert!(outcome.contains(expected), "{outcome}");
+        run(conn, "UPDATE r SET v = 1 WHERE v = 100").await;
+        assert_eq!(rows(conn, values).await.len(), 1, "{change}");
+    }
+    let id = blocked_backfill(conn, other, ("r", 100), multiply).await;
+    run(other, "UPDATE r SET id = 155 WHERE id = 5; COMMIT").await;
+    let outcome = control(conn, "WAIT FOR", id).await;
+    assert!(
+        outcome.contains("moves rows") && outcome.contains("is incomplete"),
+        "{outcome}"
+    );
+    assert_eq!(rows(conn, values).await, [["1", "149"], ["100", "1"]]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn selective_batch_follows_an_index_and_passes_safe_updates() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(
+        conn,
+        &format!(
+            "CREATE TABLE t (id INT PRIMARY KEY, k INT, v INT, KEY (k)); {}",
+            fill("t", 5000, "id % 500, 0")
+        ),
+    )
+    .await;
+    run(conn, "ANALYZE TABLE t; SET sql_safe_updates = ON").await;
+    assert_eq!(
+        rows(conn, "BATCH LIMIT 100 DELETE FROM t WHERE k = 3").await,
+        [["1", "all succeeded"]]
+    );
+    assert_eq!(number(conn, "SELECT COUNT(*) FROM t").await, 4990);
+    assert_eq!(
+        code(conn, "BATCH LIMIT 100 DELETE FROM t WHERE v = 0").await.0,
+        1175
+    );
 }

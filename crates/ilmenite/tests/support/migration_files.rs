@@ -87,3 +87,45 @@ pub(crate) fn fill(table: &str, count: u32, values: &str) -> String {
         (count / 1000).max(999)
     )
 }
+
+/// Submits `before`, a gate and `after` as a file, runs `meanwhile` while the file waits at the gate, and returns the
+/// job with its outcome.
+pub(crate) async fn submit_around(
+    conn: &mut Conn,
+    before: &str,
+    meanwhile: &str,
+    after: &str,
+) -> (i64, String) {
+    let id = submit_until_gate(conn, "f.sql", before, after).await;
+    super::run(conn, &format!("{meanwhile}; DO RELEASE_LOCK('gate')")).await;
+    (id, control(conn, "WAIT FOR", id).await)
+}
+
+/// Submits a file, and waits until it has run `before` or has ended. It continues when `conn` releases the lock `gate`.
+pub(crate) async fn submit_until_gate(conn: &mut Conn, name: &str, before: &str, after: &str) -> i64 {
+    super::run(conn, "DO GET_LOCK('gate', 600)").await;
+    let id = submit(
+        conn,
+        name,
+        &format!("{before}; DO GET_LOCK('gate', 600), RELEASE_LOCK('gate'); {after}"),
+    )
+    .await;
+    let has_stopped = format!(
+        "SELECT (SELECT COUNT(*) FROM information_schema.processlist WHERE INFO LIKE 'DO GET_LOCK%') \
+         + (SELECT COUNT(END_TIME) FROM information_schema.ddl_jobs WHERE JOB_ID = {id})"
+    );
+    let waiting = async {
+        while super::number(conn, &has_stopped).await == 0 {
+            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        }
+    };
+    super::within(300, "the gate", waiting).await;
+    id
+}
+
+/// Returns the names and states of the files of the current database.
+pub(crate) async fn history(conn: &mut Conn) -> Vec<String> {
+    let query =
+        "SELECT CONCAT(FILE_NAME, ' ', STATE) FROM information_schema.ddl_files WHERE DB_NAME = DATABASE()";
+    rows(conn, query).await.concat()
+}

@@ -30,9 +30,13 @@ pub(crate) fn admin(c: &mut Cursor) -> Parse<Statement> {
     } else if c.words(&["ALTER", "DDL", "JOBS"]) {
         alter_job(c)?
     } else if c.words(&["APPLY", "FILE"]) {
-        file(c, true)?
+        file(c, FileAction::Apply)?
     } else if c.words(&["CHECK", "FILE"]) {
-        file(c, false)?
+        file(c, FileAction::Check)?
+    } else if c.words(&["RECORD", "FILE"]) {
+        file(c, FileAction::Record)?
+    } else if c.words(&["FORGET", "FILE"]) {
+        Admin::ForgetFile(c.expr()?)
     } else if c.words(&["CHECK", "TABLE"]) {
         Admin::CheckTables(c.table_names()?)
     } else if c.words(&["CHECK", "INDEX"]) {
@@ -61,13 +65,13 @@ pub(crate) fn admin(c: &mut Cursor) -> Parse<Statement> {
     Ok(Statement::Admin(found))
 }
 
-fn file(c: &mut Cursor, applies: bool) -> Parse<Admin> {
+fn file(c: &mut Cursor, action: FileAction) -> Parse<Admin> {
     let name = c.expr()?;
     c.expect_word("FROM")?;
     let text = c.expr()?;
-    let after = (applies && c.words(&["AFTER", "JOB"])).then(|| c.signed());
+    let after = (action == FileAction::Apply && c.words(&["AFTER", "JOB"])).then(|| c.signed());
     Ok(Admin::File {
-        applies,
+        action,
         name,
         text,
         after: after.transpose()?,

@@ -276,7 +276,7 @@ pub struct Batch {
     pub column: Option<String>,
     /// The maximum number of rows in one transaction.
     pub rows: u32,
-    /// An UPDATE or a DELETE.
+    /// An INSERT, an UPDATE or a DELETE.
     pub statement: sql::Statement,
 }
 

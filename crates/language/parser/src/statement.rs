@@ -139,11 +139,8 @@ fn batch(c: &mut Cursor) -> Parse<Statement> {
     let is_dry_run = c.words(&["DRY", "RUN", "QUERY"]) || c.words(&["DRY", "RUN"]);
     c.require(grammar::starts_statement(c))?;
     let statement = *grammar::statement(c)?;
-    if !matches!(
-        statement,
-        crate::sql::Statement::Update(_) | crate::sql::Statement::Delete(_)
-    ) {
-        let what = "BATCH with another statement than UPDATE or DELETE";
+    if matches!(statement, crate::sql::Statement::Query(_)) {
+        let what = "BATCH with a query";
         return Err(ParseFailure::Error(Error::not_supported_yet(what)));
     }
     let batch = Box::new(Batch {

@@ -5,6 +5,7 @@
 //! the members of all objects, and then of the elements of all arrays. The containers are in document order.
 
 use crate::source_server::{Flavor, SourceServer};
+use ilmenite_session::summary::COPY_COMMENT;
 
 /// The statement without which a long list of types would be truncated.
 pub(crate) const ALLOW_LONG_LISTS: &str = "SET group_concat_max_len = 1073741824";
@@ -76,12 +77,12 @@ impl SelectBuilder {
         match (self.derived, limit) {
             // The LIMIT keeps the derived table from being merged.
             (Some(derived), _) => format!(
-                "SELECT {list} FROM (SELECT {} FROM {rows} LIMIT {}) selected",
+                "SELECT {COPY_COMMENT} {list} FROM (SELECT {} FROM {rows} LIMIT {}) selected",
                 derived.join(", "),
                 limit.unwrap_or(u64::MAX)
             ),
-            (None, Some(limit)) => format!("SELECT {list} FROM {rows} LIMIT {limit}"),
-            (None, None) => format!("SELECT {list} FROM {rows}"),
+            (None, Some(limit)) => format!("SELECT {COPY_COMMENT} {list} FROM {rows} LIMIT {limit}"),
+            (None, None) => format!("SELECT {COPY_COMMENT} {list} FROM {rows}"),
         }
     }
 }

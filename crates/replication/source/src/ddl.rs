@@ -101,6 +101,7 @@ pub(crate) async fn log_actions(store: &StoreRef, change: &SchemaChange<'_>) -> 
                 Located::by_id(after, job.table_id)?,
             );
             let reloads = converts_differently(&old.table, &new.table, &job.time_zone)
+                && !alter::is_restored_in_place(&old.table, &new.table)
                 && has_any_row(store, &new.table, change.commit_ts).await?;
             alter::alter_table(&mut log, change, &job, (&old, &new), reloads);
         }
@@ -232,6 +233,7 @@ impl Located {
             table: self.table.clone(),
             physical_ids,
             ts,
+            converted_to: None,
         }
     }
 }

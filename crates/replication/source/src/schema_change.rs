@@ -68,6 +68,8 @@ pub(crate) struct RowSet {
     pub table: TableRef,
     pub physical_ids: Vec<TableId>,
     pub ts: Timestamp,
+    /// The definition to whose types a replica has converted the rows, if it has. It has the same columns.
+    pub converted_to: Option<TableRef>,
 }
 
 impl LogAction {
@@ -209,12 +211,24 @@ impl<'a> RowCursor<'a> {
 
     /// Decodes the current row, and moves past it.
     fn take(&mut self) -> Result<Option<&[Datum]>> {
-        let Some((_, decoder)) = &mut self.set else {
+        let Some((set, decoder)) = &mut self.set else {
             return Ok(None);
         };
         let handle = decode_record_handle(self.batch.key(self.at))?;
         let row = Bytes::copy_from_slice(self.batch.value(self.at));
         decoder.decode(&row, handle, &mut self.values)?;
+        if let Some(new) = &set.converted_to {
+            let columns = set
+                .table
+                .public_columns()
+                .zip(new.public_columns())
+                .zip(&mut self.values);
+            for ((was, column), value) in
+                columns.filter(|((was, column), value)| was.id != column.id && !value.is_null())
+            {
+                *value = ilmenite_table::clip_to_column(value, &was.field_type, column);
+            }
+        }
         self.at += 1;
         Ok(Some(&self.values))
     }

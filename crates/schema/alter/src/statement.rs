@@ -232,6 +232,9 @@ pub struct AdoptTables {
     /// The routines and events to add, each with the name of its database. The job assigns their ids.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub programs: Vec<(Name, DatabaseProgram)>,
+    /// The history of migration files of each database that is restored as a whole.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub histories: Vec<(Name, Vec<ilmenite_catalog::file_history::AppliedFile>)>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

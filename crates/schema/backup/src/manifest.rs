@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use ilmenite_catalog::file_history::{AppliedFile, files_at};
 use ilmenite_catalog::{
     DatabaseProgram, EventSchedule, EventStatus, MetaReader, SchemaId, SchemaInfo, Settings,
     last_executions_at,
@@ -30,7 +31,7 @@ const FOLLOWING: &str = "manifests";
 /// The newest manifest format. Since version 2, a run may consist of several objects. Version 3 adds stored
 /// programs, FULLTEXT indexes, and geometry and vector columns.
 /// Version 4 adds the keys of catalog format 5, version 5 AUTO_RANDOM, and version 6 the time zones of table
-/// expressions.
+/// expressions and the history of migration files.
 const FORMAT: u32 = 6;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -56,6 +57,9 @@ pub struct DatabaseBackup {
     /// The routines and events. Triggers are part of their tables' definitions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub programs: Vec<DatabaseProgram>,
+    /// The history of migration files, if the backup has the whole database and its release recorded it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<Vec<AppliedFile>>,
 }
 
 impl Manifest {
@@ -80,10 +84,15 @@ impl Manifest {
             }
             let own = programs.extract_if(.., |(schema, _)| *schema == info.id);
             let programs = own.map(|(_, program)| program).collect();
+            let files = match scope.has_whole_databases() {
+                true => Some(files_at(store, Some(info.history_id()), snapshot).await?),
+                false => None,
+            };
             databases.push(DatabaseBackup {
                 info,
                 tables,
                 programs,
+                files,
             });
         }
         let mut settings = Vec::new();

@@ -63,6 +63,7 @@ pub fn bootstrap_with(store: &StoreRef, defaults: StoreDefaults) -> BoxFuture<'_
                         charset: defaults.collation.charset().name.into(),
                         collate: defaults.collation.name().into(),
                         state: SchemaState::Public,
+                        continued_history: None,
                         unknown: Default::default(),
                     })?;
                     diff.affected.push(AffectedTable {

@@ -37,6 +37,7 @@ mod catalog;
 mod clock;
 mod error;
 mod event_runs;
+pub mod file_history;
 mod format;
 mod keys;
 mod locks;

@@ -184,11 +184,21 @@ pub struct SchemaInfo {
     pub charset: String,
     pub collate: String,
     pub state: SchemaState,
+    /// The id of an earlier database whose history of migration files this one continues.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub continued_history: Option<SchemaId>,
     #[serde(flatten)]
     pub unknown: UnknownFields,
 }
 
 json_codec!(SchemaInfo);
+
+impl SchemaInfo {
+    /// Returns the id under which the database's migration files are listed.
+    pub fn history_id(&self) -> SchemaId {
+        self.continued_history.unwrap_or(self.id)
+    }
+}
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ColumnInfo {

@@ -541,6 +541,7 @@ mod tests {
             charset: String::new(),
             collate: String::new(),
             state: SchemaState::Public,
+            continued_history: None,
             unknown: Default::default(),
         });
         view

@@ -18,6 +18,8 @@ pub struct ScriptTask {
     /// Whether the run reverts the journal's entries instead of running the statements.
     pub reverts: bool,
     pub stop: CancellationToken,
+    /// Receives the transactions for whose row locks the statements wait.
+    pub blockers: tokio::sync::watch::Sender<Vec<ilmenite_catalog::Blocker>>,
 }
 
 /// The SQL layer of the node that drives a job.

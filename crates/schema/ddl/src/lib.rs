@@ -63,8 +63,8 @@ pub use progress::JobProgress;
 pub use receipt::{JobReceipt, JobTicket};
 pub use samples::{JobSample, JobSamples};
 pub use script::{
-    AppliedFile, FileState, JobStep, Journal, JournalEntry, JournalHead, JournalWrite, MAX_LISTED_ROWS,
-    Reversal, RowChanges, RowImages, ScriptState, SkippedRow,
+    ConflictKey, ConflictReason, JobStep, Journal, JournalEntry, JournalHead, JournalWrite, Reversal,
+    RowChanges, ScriptState, SkippedRow, TableVersion,
 };
 pub use skipped::SkippedObject;
 pub use throttle::ThrottleLimits;

@@ -32,7 +32,7 @@ fn closed_window_reason(job: &Job, now: Timestamp) -> Option<String> {
         Some(UndoRecord {
             undone_by: Some(by), ..
         }) => format!("it has been undone by job {by}, which has an undo window of its own"),
-        Some(undo) if now.millis() < undo.until_ms => return None,
+        Some(undo) if !undo.has_expired(now) => return None,
         None if job.retained_tables.is_empty() => "it has no undo window".into(),
         None => "its tables have already been recovered or deleted".into(),
         Some(_) => "its undo window has already ended".into(),
@@ -126,6 +126,7 @@ impl Ddl {
             .undo
             .get_or_insert_with(|| UndoRecord::new(Vec::new(), 0, now));
         (undo.is_purged, undo.until_ms) = (true, undo.until_ms.min(now.millis()));
+        undo.is_incomplete = false;
         let mut change = ConditionalWrite::default();
         for dropped in self.dropped_tables_retaining(id).await? {
             release_from_dropped(&dropped, &mut job, &mut change)?;
@@ -201,6 +202,16 @@ impl Ddl {
 }
 
 impl Ddl {
+    /// Returns the job that has dropped the table with this first id, if the table can still be recovered.
+    pub async fn dropping_job(&self, first_id: ilmenite_catalog::TableId) -> Result<Option<JobId>> {
+        let (mut dropped, now) = (
+            self.worker.rows.dropped_tables().await?,
+            self.worker.store.timestamp().await?,
+        );
+        dropped.retain(|row| row.value.table.first_id() == first_id && row.value.until_ms > now.millis());
+        Ok(dropped.iter().map(|row| row.value.job).max())
+    }
+
     /// Returns whether a dropped table is retained for recovery and has a row.
     pub async fn retains_rows(&self, table: ilmenite_catalog::TableId) -> Result<bool> {
         let (store, dropped) = (&self.worker.store, self.worker.rows.dropped_table(table).await?);

@@ -7,15 +7,18 @@
 //! 3. Each transaction of that session appends its old and new rows to the journal. Each job that the session submits
 //!    appends an `entry` with its `reversal`. The journal therefore lists exactly the changes that have committed.
 //! 4. A rollback or an undo reverts the entries, newest first, and removes each in the transaction that reverts it.
+//!    The rows that it cannot restore become `conflicts`, which leave the job incomplete.
 
 mod applied_files;
+mod conflicts;
 mod entry;
 mod journal;
 mod reversal;
+mod selection;
 
-pub use applied_files::{AppliedFile, FileState};
-pub(crate) use applied_files::{forget_file, record_file, update_file};
-pub use entry::{JobStep, JournalEntry, RowChanges, RowImages};
-pub use journal::{Journal, JournalHead, JournalWrite, MAX_LISTED_ROWS, ScriptState, SkippedRow};
+pub(crate) use applied_files::{forget_file, mark_incomplete, restore_history};
+pub use conflicts::ConflictKey;
+pub use entry::{ConflictReason, JobStep, JournalEntry, RowChanges, TableVersion};
+pub use journal::{Journal, JournalHead, JournalWrite, ScriptState, SkippedRow};
 pub(crate) use journal::{create_journal, journal_head, journal_heads, journal_steps, remove_journal};
 pub use reversal::Reversal;

@@ -120,7 +120,7 @@ impl Job {
             _ if self.is_purged() => "ADMIN PURGE DDL JOBS has ended its undo window".into(),
             (Some(undo), _) => match undo.undone_by {
                 Some(by) => format!("it has already been undone by job {by}"),
-                None if now.millis() >= undo.until_ms => {
+                None if undo.has_expired(now) => {
                     "the undo window (ilmenite_ddl_undo_hours) has expired".into()
                 }
                 None => {

@@ -2,7 +2,7 @@
 //! share this code, so their messages match.
 
 use bytes::Bytes;
-use ilmenite_catalog::{IndexId, IndexInfo, TableInfo};
+use ilmenite_catalog::{ColumnInfo, IndexId, IndexInfo, TableInfo};
 use ilmenite_codec::key::decode_record_handle;
 use ilmenite_codec::{Handle, RowDecoder};
 use ilmenite_types::{Datum, FieldType};
@@ -113,18 +113,30 @@ pub fn handle_text(table: &TableInfo, handle: &Handle) -> String {
 /// Formats a stored row for display, such as `id=1, s='x', n=NULL`. Virtual columns are omitted, and long
 /// values are truncated.
 pub fn row_text(table: &TableInfo, key: &[u8], row: &Bytes, zone: &TimeZone) -> Result<String> {
+    Ok(columns_text(&stored_values(table, key, row, zone)?))
+}
+
+/// Returns the columns of a stored row with their values, without the virtual columns.
+pub fn stored_values<'t>(
+    table: &'t TableInfo,
+    key: &[u8],
+    row: &Bytes,
+    zone: &TimeZone,
+) -> Result<Vec<(&'t ColumnInfo, Datum)>> {
     let stored = || table.public_columns().filter(|column| !column.is_virtual());
     let columns = stored().map(row_column).collect::<Result<Vec<_>>>()?;
     let mut datums = Vec::new();
     let decoder = RowDecoder::new(&columns, &handle_layout(table)?)?;
     decoder.decode(row, decode_record_handle(key)?, Some(zone), &mut datums)?;
-    let pairs = stored().zip(&datums);
+    Ok(stored().zip(datums).collect())
+}
+
+/// Formats some columns of a row as `row_text` does.
+pub fn columns_text(values: &[(&ColumnInfo, Datum)]) -> String {
+    let pairs = values.iter();
     let pairs =
         pairs.map(|(column, datum)| format!("{}={}", column.name, value_text(&column.field_type, datum)));
-    Ok(truncate_with_ellipsis(
-        pairs.collect::<Vec<_>>().join(", "),
-        ROW_BYTES_MAX,
-    ))
+    truncate_with_ellipsis(pairs.collect::<Vec<_>>().join(", "), ROW_BYTES_MAX)
 }
 
 /// Formats a value with quoting and escaping, so that different values look different and the boundaries

@@ -24,6 +24,7 @@
 //!   definition. `handle_maker.rs` computes their handles.
 //! - `retained.rs`: maintains the values that rows retain for an undo. `expired_values.rs`
 //!   ([`ExpiredValueFilter`]) removes them afterwards.
+//! - `row_moves.rs`: counts the transactions that move rows to other keys, for backfills and their undo.
 //! - `simulated_dml.rs` ([`DmlSimulator`]): applies an UPDATE or DELETE to scanned rows, for the check of a file.
 //! - `type_change.rs`: validates values against a column's new type while the type is being changed.
 //! - `check.rs`: compares indexes with their table and computes checksums. `digest.rs`, `ranges.rs` and
@@ -79,6 +80,7 @@ mod referential_actions;
 mod relocation;
 mod repartition_copier;
 mod retained;
+mod row_moves;
 mod row_numbers;
 mod row_order;
 mod scan;
@@ -98,7 +100,10 @@ pub use check::{
 pub use convert::RowConverter;
 pub use default_value::default_value_at;
 pub use digest::RangeDigest;
-pub use duplicate::{decode_duplicate, duplicate_error, handle_text, row_text, value_text, values_text};
+pub use duplicate::{
+    columns_text, decode_duplicate, duplicate_error, handle_text, row_text, stored_values, value_text,
+    values_text,
+};
 pub use encoding::{
     IndexCodec, TableCodec, handle_layout, index_layout, is_in_handle, missing_value, row_column,
 };
@@ -124,12 +129,15 @@ pub use ranges::{SizedKeyRange, part_bytes, split_range, split_range_by_size, wh
 pub use referential_actions::{ChildAction, cascade_order, is_char, referenced_columns, without_padding};
 pub use repartition_copier::{RepartitionCopier, ranges_only_in};
 pub use retained::{DefaultFill, evictable_restores, has_row_default, is_only_in_key, lacks_default};
+pub use row_moves::{count_row_moves, fold_row_moves, moves_rows};
 pub use row_numbers::{NumberColumn, NumberReader};
 pub use scan::{live as live_scan_options, options as scan_options, stored as stored_scan_options};
 pub use simulated_dml::{DmlSimulator, SimpleDml};
 pub use snapshot_correction::{correct_snapshot, is_record_key, take_snapshot};
 pub use table_cache::{TableCache, WritableTable};
 pub use terms::{append_cell, append_list, term_number};
-pub use type_change::{TypeChangeValidator, TypeChangeViolation, exceeds_column_type};
+pub use type_change::{
+    TypeChangeValidator, TypeChangeViolation, clip_to_column, convert_to_column, exceeds_column_type,
+};
 pub use unique_key_notes::{all_notes, append_note_prefix, note_owner, note_range, split_note};
 pub use writer::{ChildRowKeys, ChildRowSearch, Orphan, OrphanRowFinder, TableWriter, foreign_key_layout};

@@ -142,6 +142,24 @@ pub fn exceeds_column_type(stored: &Datum, column: &ColumnInfo) -> bool {
         .is_err_and(|error| [code::out_of_range, code::data_too_long].contains(&error.code))
 }
 
+/// Converts a value of the type `from` as a strict change of the column's type does, in UTC. Returns `None` if the
+/// value does not fit.
+pub fn convert_to_column(value: &Datum, from: &FieldType, column: &ColumnInfo) -> Option<Datum> {
+    convert_for_column(value.clone(), from, &column.field_type, "", &strict_context(1)).ok()
+}
+
+/// Converts a value like `convert_to_column`, but clips one that does not fit, as MySQL does without strict mode.
+pub fn clip_to_column(value: &Datum, from: &FieldType, column: &ColumnInfo) -> Datum {
+    let clipped = convert_for_column(
+        value.clone(),
+        from,
+        &column.field_type,
+        "",
+        &EvalContext::for_tables(),
+    );
+    clipped.unwrap_or_else(|_| Datum::implicit_default(&column.field_type))
+}
+
 /// Returns an evaluation context in which a value that does not fit is an error, regardless of the session's
 /// SQL mode.
 pub(crate) fn strict_context(row: u64) -> EvalContext {

@@ -8,6 +8,7 @@ mod double_write;
 mod foreign_key;
 mod locking;
 mod orphans;
+mod parent_search;
 mod partition_routing;
 mod row_size;
 mod row_write;

@@ -31,7 +31,7 @@ use ilmenite_types::Datum;
 use ilmenite_vars::{SetValue, find};
 
 use crate::analyze;
-use crate::script_job::apply_file;
+use crate::script_job::{file_statement, forget_file};
 pub(crate) use undo::preview_undo;
 
 /// The number of finished jobs that ADMIN SHOW DDL JOBS lists when the statement gives no limit.
@@ -119,14 +119,15 @@ pub(crate) async fn run(
             rows.ok_or_else(|| ctx.statement.stop_error())??.send(sink).await
         }
         Admin::File {
-            applies,
+            action,
             name,
             text,
             after,
         } => {
-            let state = Box::pin(apply_file(ctx, *applies, [name, text], *after)).await?;
+            let state = Box::pin(file_statement(ctx, *action, [name, text], *after)).await?;
             state.send(sink).await
         }
+        Admin::ForgetFile(name) => Box::pin(forget_file(ctx, name)).await,
         Admin::Split(split) => {
             let (_, table) = find_table(ctx, &split.table)?;
             crate::regions::split_table(ctx, split, table)
@@ -185,6 +186,7 @@ async fn check_privileges(ctx: &SessionContext, statement: &Admin) -> Result<()>
         // The statements on migrations and files check their own privileges, and the listings are filtered.
         Admin::Migration(_)
         | Admin::File { .. }
+        | Admin::ForgetFile(_)
         | Admin::ShowDdlJobs { .. }
         | Admin::ShowDdlJobQueries { .. }
         | Admin::ShowDdlJobQueriesLimit { .. } => {}

@@ -4,6 +4,7 @@
 //! after all data is restored, submits the schema change that makes the tables visible.
 
 mod dependencies;
+mod file_history;
 pub(crate) mod logs;
 mod programs;
 mod rename;
@@ -310,6 +311,7 @@ async fn restore(
     }
     choose(&mut manifest, &scope).map_err(|error| failed(ctx, Transfer::Restore, error))?;
     let is_rolled_forward = matches!(source, RestoreSource::BinaryLog(_));
+    file_history::choose(ctx, &mut manifest, &scope, is_rolled_forward).await?;
     let settings = settings::choose(ctx, backup, &mut manifest, is_rolled_forward).await?;
     rename(ctx, backup, &mut manifest)?;
     check_restorable(ctx, &manifest)?;
@@ -466,10 +468,13 @@ fn adopt(manifest: &Manifest, ids: &TableIdMapping) -> AdoptTables {
         let programs = database.programs.iter();
         programs.map(|program| (database.info.name.clone(), program.clone()))
     });
+    let histories = (databases.clone())
+        .filter_map(|database| Some((database.info.name.clone(), database.files.clone()?)));
     AdoptTables {
         databases: databases.map(new).collect(),
         tables,
         programs: programs.collect(),
+        histories: histories.collect(),
     }
 }
 

@@ -56,7 +56,7 @@ pub(crate) async fn reset_table(ctx: &mut SessionContext, table: &str) -> Result
     ctx.txn.commit().await?;
     match table {
         HOST_CACHE => ctx.engine.forget_failed_logins(),
-        _ => ctx.engine.summary.clear_statements(),
+        _ => ctx.engine.summary.clear_statements(&ctx.engine.catalog).await?,
     }
     Ok(StatementOutcome::default())
 }

@@ -47,7 +47,10 @@ pub(crate) fn is_audited(statement: &Statement) -> bool {
             Admin::ShowDdl
                 | Admin::ShowStandbys
                 | Admin::ShowUpgrade
-                | Admin::File { applies: false, .. }
+                | Admin::File {
+                    action: ilmenite_parser::FileAction::Check,
+                    ..
+                }
                 | Admin::ShowDdlJobs { .. }
                 | Admin::ShowDdlJobQueries { .. }
                 | Admin::ShowDdlJobQueriesLimit { .. }

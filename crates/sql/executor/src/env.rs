@@ -29,13 +29,18 @@ pub struct StatementEnv<'a> {
     pub spill_dir: &'a Arc<SpillDir>,
     pub statement: &'a StatementContext,
     pub settings: Settings,
-    /// The only record keys that an UPDATE or DELETE may change, if it is a batch of a backfill.
-    pub batch_keys: Option<&'a ilmenite_store::KeyRange>,
+    /// The part of a backfill that the statement runs, if it runs one.
+    pub batch: Option<&'a crate::BackfillBatch>,
 }
 
 impl StatementEnv<'_> {
     pub(crate) fn is_in_batch(&self, key: &[u8]) -> bool {
-        self.batch_keys.is_none_or(|keys| keys.contains(key))
+        self.batch.is_none_or(|batch| batch.contains(key))
+    }
+
+    /// Returns the timestamp at which a backfill reads the rows that it does not change.
+    pub(crate) fn batch_snapshot(&self) -> Option<ilmenite_store::Timestamp> {
+        self.batch?.snapshot
     }
 
     /// Returns the writer for a table whose rows the statement changes.

@@ -17,7 +17,7 @@
 //!   locks, and `retry` decides whether to try again. `statement_locks` decides which scans lock, `locking`
 //!   takes those locks, and `read_tracking` records the reads of an optimistic transaction.
 //! - Writes: `dml` computes and writes rows, with their triggers and cascades. `load` reads the rows of LOAD
-//!   DATA.
+//!   DATA, and `backfill` runs a statement in batches.
 //! - Stored programs: `shared_transaction` lets them use the statement's transaction.
 //! - Support: `statement` (cancellation, time slices and memory), `progress` (SHOW PROCESSLIST), `profile`
 //!   (EXPLAIN ANALYZE), `result` (result delivery) and `spool` (cursor buffers).
@@ -26,6 +26,7 @@
 
 mod agg;
 mod attempt;
+mod backfill;
 mod basic_operators;
 mod build;
 mod cte;
@@ -65,6 +66,7 @@ mod window;
 mod window_partition;
 
 pub use attempt::{AttemptResult, CurrentReadOptions, attempt};
+pub use backfill::{BackfillBatch, BatchInput, SelectedItem, SharedResults};
 pub use dml::auto_increment::RowNumbering;
 pub use dml::summary::InsertSummary;
 pub use dml::visibility::{insert_fires_triggers, scans_of, shares_transaction};

@@ -37,6 +37,15 @@ impl<'a> Runtime<'a> {
     /// Returns the view for a scan that takes no locks. As in InnoDB, the first such scan chooses the snapshot,
     /// so that it includes the transactions for which the statement has waited.
     pub(crate) fn snapshot(&self) -> ReadView<'a> {
+        if let Some(ts) = self.env.batch_snapshot() {
+            let (store, txn, shared) = (self.view.store, None, None);
+            return ReadView {
+                store,
+                txn,
+                shared,
+                ts,
+            };
+        }
         let ts = self.locks.map_or(self.view.ts, |locks| {
             *locks.snapshot.get_or_init(|| locks.recent_ts())
         });

@@ -18,10 +18,10 @@ use ilmenite_plan::{EvalRequirements, Node, SemiJoin, SubqueryPlan, SubqueryResu
 use ilmenite_store::{KeyRange, Scan, ScanOptions, StoreRef, Timestamp, Transaction};
 use ilmenite_types::Datum;
 use parking_lot::Mutex;
-use tokio::sync::OnceCell;
 
 use super::cte::MaterializedRows;
-use super::decorrelation::{DecorrelatedSubquery, EmptyAggregateCache, LazyInSubquery, SubqueryLookup};
+use super::decorrelation::SubqueryLookup;
+use crate::backfill::SharedResults;
 use crate::build::build;
 use crate::env::StatementEnv;
 use crate::fulltext::SearchCache;
@@ -32,11 +32,12 @@ use crate::spill::SpillWriter;
 use crate::statement::{LONG_BYTES, compute_blocking};
 use crate::statement_locks::StatementLocks;
 use crate::value_set::{SubqueryValueSet, extremes};
-use subquery_results::{CACHED_ROWS, SubqueryResult, SubqueryResultCache};
+use subquery_results::{CACHED_ROWS, SubqueryResult};
 
 pub(crate) use batch_limit::{BATCH_ROWS, BatchLimit, row_bytes};
 pub(crate) use ilmenite_expr::detach;
 pub(crate) use memory_guard::MemoryGuard;
+pub(crate) use subquery_results::SubqueryResults;
 pub use subquery_results::SubqueryRows;
 pub(crate) use widening::Widening;
 
@@ -249,12 +250,7 @@ impl MemoryGuard {
 pub(crate) struct SubqueryRunner<'a> {
     plans: &'a [SubqueryPlan],
     rows: Arc<SubqueryRows>,
-    caches: Mutex<Vec<SubqueryResultCache>>,
-    /// The materialized rows of each subquery. A CTE is materialized on first read, and an IN subquery is
-    /// stored here if it was spilled.
-    kept: Vec<OnceCell<MaterializedRows>>,
-    keyed: Vec<(DecorrelatedSubquery, EmptyAggregateCache)>,
-    on_demand: Vec<LazyInSubquery>,
+    results: Arc<SubqueryResults>,
     pub searches: SearchCache,
     /// The working table (the previous iteration's rows) of each running recursive CTE.
     working: Mutex<Vec<(usize, Weak<MaterializedRows>)>>,
@@ -262,14 +258,30 @@ pub(crate) struct SubqueryRunner<'a> {
 
 impl<'a> SubqueryRunner<'a> {
     pub(crate) fn new(plans: &'a [SubqueryPlan], rows: Arc<SubqueryRows>) -> Self {
-        let caches = plans.iter().map(|_| SubqueryResultCache::default()).collect();
+        SubqueryRunner::with_results(plans, rows, SubqueryResults::new(plans.len()))
+    }
+
+    /// Creates a runner that uses the results of the earlier batches of a backfill.
+    pub(crate) fn sharing(
+        plans: &'a [SubqueryPlan],
+        rows: Arc<SubqueryRows>,
+        shared: &SharedResults,
+    ) -> Self {
+        let results = shared
+            .subqueries
+            .get_or_init(|| SubqueryResults::new(plans.len()));
+        SubqueryRunner::with_results(plans, rows, results.clone())
+    }
+
+    fn with_results(
+        plans: &'a [SubqueryPlan],
+        rows: Arc<SubqueryRows>,
+        results: Arc<SubqueryResults>,
+    ) -> Self {
         SubqueryRunner {
             plans,
             rows,
-            caches: Mutex::new(caches),
-            kept: plans.iter().map(|_| OnceCell::new()).collect(),
-            keyed: plans.iter().map(|_| Default::default()).collect(),
-            on_demand: plans.iter().map(|_| LazyInSubquery::default()).collect(),
+            results,
             searches: SearchCache::default(),
             working: Mutex::default(),
         }
@@ -304,13 +316,16 @@ impl<'a> SubqueryRunner<'a> {
         join: &SemiJoin,
     ) -> Result<Option<Arc<SubqueryValueSet>>> {
         let (id, plan) = (join.subquery, self.plan(join.subquery)?);
-        if self.kept[id].initialized() {
+        if self.results.kept[id].initialized() {
             return Ok(None);
         }
         // A multi-column NOT IN cannot be spilled to hash partitions, because a row that is partly NULL may
         // match rows in any partition.
         let may_be_parted = !plan.volatile && (!join.negated || join.left.len() == 1);
-        let has_run = self.caches.lock()[id].runs.values().any(|run| run.rows.is_ok());
+        let has_run = self.results.caches.lock()[id]
+            .runs
+            .values()
+            .any(|run| run.rows.is_ok());
         if let (SubqueryResultMode::Members(comparers), true) = (&plan.wanted, may_be_parted && !has_run) {
             let (run, rest) = gather_members(&plan.plan.root, comparers, true, rt).await?;
             if let Some(mut file) = rest {
@@ -322,7 +337,7 @@ impl<'a> SubqueryRunner<'a> {
                 self.keep(id, MaterializedRows::File(file.keep()?))?;
                 return Ok(None);
             }
-            self.caches.lock()[id].keep(Vec::new(), run, rt.env.statement);
+            self.results.caches.lock()[id].keep(Vec::new(), run, rt.env.statement);
         }
         self.members(rt, id).await.map(Some)
     }
@@ -344,14 +359,14 @@ impl<'a> SubqueryRunner<'a> {
     /// Returns the rows of a CTE, materializing them on first use.
     pub(crate) async fn kept(&self, rt: &Runtime<'_>, id: usize) -> Result<&MaterializedRows> {
         let plan = self.plan(id)?;
-        self.kept[id]
+        self.results.kept[id]
             .get_or_try_init(|| MaterializedRows::of(&plan.plan.root, rt))
             .await
     }
 
     /// Stores the spilled rows of an IN subquery for later readers.
     pub(crate) fn keep(&self, id: usize, rows: MaterializedRows) -> Result<()> {
-        self.kept[id].set(rows).map_err(|_| {
+        self.results.kept[id].set(rows).map_err(|_| {
             Error::bug("cannot store the result of a spilled subquery: it has already been materialized")
         })
     }
@@ -399,6 +414,7 @@ impl<'a> SubqueryRunner<'a> {
             debug_assert!(!matches!(expr.op, ilmenite_expr::Op::Aggregate { .. }));
         }
         let cached = self
+            .results
             .caches
             .lock()
             .get(id)
@@ -424,7 +440,7 @@ impl<'a> SubqueryRunner<'a> {
                     return Err(rt.env.statement.stop_error());
                 }
                 let small = run.rows.as_ref().is_ok_and(|rows| rows.len() <= CACHED_ROWS);
-                if let Some(cache) = self.caches.lock().get_mut(id)
+                if let Some(cache) = self.results.caches.lock().get_mut(id)
                     && (small || outer.is_empty())
                     && !plan.volatile
                 {
@@ -444,7 +460,7 @@ impl<'a> SubqueryRunner<'a> {
         let Some(by_key) = &plan.keyed else {
             return Ok(None);
         };
-        let (keyed, of_nothing) = &self.keyed[id];
+        let (keyed, of_nothing) = &self.results.keyed[id];
         Ok(match keyed.answer(by_key, outer, plan.wanted.most(), rt).await? {
             SubqueryLookup::Unknown => None,
             SubqueryLookup::Rows(rows) => Some(Arc::new(rows)),
@@ -481,7 +497,7 @@ impl<'a> SubqueryRunner<'a> {
                 Ok(SubqueryResult::of(Ok(Arc::new(rows))))
             }
             SubqueryResultMode::OnDemand { whole, key } => {
-                let rows = Box::pin(self.on_demand[*whole].rows(*whole, key, outer, &inner)).await?;
+                let rows = Box::pin(self.results.on_demand[*whole].rows(*whole, key, outer, &inner)).await?;
                 Ok(SubqueryResult::of(Ok(Arc::new(rows))))
             }
             SubqueryResultMode::All | SubqueryResultMode::First(_) => {

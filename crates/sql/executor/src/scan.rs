@@ -258,15 +258,8 @@ impl<'p> TableAccess<'p> {
         }
         let mut ranges = self.ranges(row, &rt.eval)?;
         let reads_target_rows = self.scan.raw_slot.is_some() && self.entries().is_none();
-        if let Some(batch) = rt.env.batch_keys.filter(|_| reads_target_rows) {
-            ranges
-                .retain(|range| range.start < batch.end && (range.end.is_empty() || batch.start < range.end));
-            for range in ranges.iter_mut().filter(|range| !range.point) {
-                range.start = (&batch.start[..]).max(&range.start).to_vec();
-                if range.end.is_empty() || batch.end < range.end {
-                    range.end = batch.end.to_vec();
-                }
-            }
+        if let Some(batch) = rt.env.batch.filter(|_| reads_target_rows) {
+            batch.restrict(&mut ranges);
         }
         Ok(ranges)
     }

@@ -184,6 +184,7 @@ impl SpillReader {
     }
 }
 
+/// Appends a value. A backfill stores its selected rows in this format, so it must stay readable.
 pub(crate) fn encode(datum: &Datum, out: &mut Vec<u8>) -> Result<()> {
     let fixed = |tag: u8, bytes: [u8; 8], out: &mut Vec<u8>| {
         out.push(tag);

@@ -62,6 +62,15 @@ impl LockRules {
         }
     }
 
+    /// Returns the rules for a batch that locks only the rows that it changes.
+    pub(crate) fn for_backfill(self) -> Self {
+        LockRules {
+            locks_all_reads: false,
+            may_read_snapshot: true,
+            ..self
+        }
+    }
+
     pub(crate) fn kind_of(self, scan: &TableScan) -> Option<LockKind> {
         if scan.table.ends_with_transaction {
             None

@@ -139,7 +139,10 @@ pub(crate) const TABLES: &[VirtualTableDefinition] = &[
             ENTRY text
             HANDLES text
             FIRST_ROW text
-            SECOND_ROW text",
+            SECOND_ROW text
+            OLD_VALUES text
+            NEW_VALUES text
+            PRESENT_VALUES text",
         source: VirtualRowSource::Store(conflicts),
     },
     VirtualTableDefinition {
@@ -152,8 +155,9 @@ pub(crate) const TABLES: &[VirtualTableDefinition] = &[
             CHECKSUM varchar(64)
             STATE varchar(16)
             SUBMITTED_BY varchar(288)
-            CREATE_TIME datetime(6)",
-        source: VirtualRowSource::Store(files),
+            CREATE_TIME datetime(6)
+            MISSING_OBJECTS text",
+        source: VirtualRowSource::Store(crate::scripts::files),
     },
 ];
 
@@ -458,34 +462,13 @@ fn conflicts<'a>(ctx: &'a SessionContext, filter: &'a VirtualFilter) -> BoxFutur
                 Datum::text(conflict.handles),
                 maybe_text(first),
                 maybe_text(second),
+                Datum::Null,
+                Datum::Null,
+                Datum::Null,
             ]);
         }
+        crate::scripts::add_conflicts(ctx, only_job(filter), &mut rows).await?;
         Ok(rows)
-    }
-    .boxed()
-}
-
-fn files<'a>(ctx: &'a SessionContext, _: &'a VirtualFilter) -> BoxFuture<'a, Result<Vec<Row>>> {
-    async move {
-        let (files, view) = (ctx.engine.ddl.applied_files().await?, ctx.engine.catalog.view());
-        let rows = files.into_iter().filter_map(|file| {
-            let database = match file.schema_id {
-                0 => has_super(ctx).then_some("")?,
-                id => &view.schema_by_id(id)?.name.original,
-            };
-            (database.is_empty() || sees_object(ctx, database, "")).then(|| {
-                vec![
-                    Datum::Int(file.job),
-                    Datum::text(database.to_owned()),
-                    Datum::text(file.name),
-                    Datum::text(file.checksum),
-                    Datum::text(file.state.as_str()),
-                    Datum::text(file.submitted_by),
-                    datetime(ctx, file.submitted.millis()),
-                ]
-            })
-        });
-        Ok(rows.collect())
     }
     .boxed()
 }

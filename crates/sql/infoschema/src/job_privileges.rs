@@ -91,6 +91,7 @@ pub fn check_statement_privileges(ctx: &SessionContext, statement: &DdlStatement
         // A script runs with its submitter's privileges, and its undo can restore rows of any table that it changed.
         S::Script(script) if script.account == ctx.users.account => match &script.subject {
             ScriptSubject::Backfill { deletes: true, .. } => on_subject(&[Privilege::Delete]),
+            ScriptSubject::Backfill { inserts: true, .. } => on_subject(&[Insert]),
             ScriptSubject::Backfill { .. } => on_subject(&[Privilege::Update]),
             ScriptSubject::File(_) => on_subject(&[Alter]),
         },

@@ -37,6 +37,7 @@ mod privileges;
 mod registry;
 mod replica_duplicates;
 mod routines;
+mod scripts;
 mod server;
 pub mod show;
 mod skipped_objects;

@@ -30,7 +30,8 @@ const LEAST_ROWS: u64 = 1_000;
 const LEAST_MEMORY_BYTES: u64 = 2 << 20;
 const DAY_MINUTES: i64 = 24 * 60;
 
-/// Starts the task that flushes this node's counts of modified rows, and the DDL owner's search for stale tables.
+/// Starts the task that stores this node's counts of modified rows and its recorded statements, and the DDL owner's
+/// search for stale tables.
 pub(crate) fn start(engine: &Arc<NodeServices>, stop: &CancellationToken) {
     let analyzer = AutoAnalyzer {
         engine: Arc::downgrade(engine),
@@ -45,6 +46,9 @@ pub(crate) fn start(engine: &Arc<NodeServices>, stop: &CancellationToken) {
             let Some(engine) = engine.upgrade() else { return };
             if let Err(error) = engine.flush_written_rows().await {
                 tracing::warn!(%error, "cannot flush the modified row counts to the store; will retry");
+            }
+            if let Err(error) = engine.summary.save_statements(&engine.catalog).await {
+                tracing::warn!(%error, "cannot store the recorded statements; will retry");
             }
         }
     }));

@@ -246,7 +246,7 @@ impl SessionContext {
             virtual_rows: self,
             spill_dir: &self.engine.spill_dir,
             statement: &self.statement,
-            batch_keys: self.txn.batch_keys(),
+            batch: self.txn.batch().map(|batch| &**batch),
             settings: Settings {
                 connection_id: self.connection_id,
                 lock_wait_timeout: self.vars.lock_wait_timeout,

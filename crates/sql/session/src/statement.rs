@@ -4,7 +4,7 @@
 //! - `tables` resolves the tables that a statement uses and pins their definitions with metadata locks.
 //!   `lock_wait` waits for table locks on them, and `read_only` checks that they may be written.
 //! - `eval_context` builds the context for evaluating expressions.
-//! - `plan` invokes the planner, and `prepared` caches plans.
+//! - `plan` invokes the planner, and `prepared` caches plans. `batch_plan` retains the plan of a backfill.
 //! - `run` executes a plan and retries it on write conflicts.
 //! - `with_programs` does the same for a plan that fires triggers or calls stored functions.
 //! - `evaluate` evaluates standalone expressions, and `expression_plan` those of stored programs.
@@ -14,6 +14,7 @@
 //!   the former.
 //! - `collecting_sink` and `discard` receive the other results that are not sent to the client.
 
+mod batch_plan;
 mod collecting_sink;
 mod discard;
 mod eval_context;
@@ -83,6 +84,7 @@ async fn run_fresh(
     ctx.txn.set_statement(ctx.statement.text.clone());
     // Resolve the tables before taking the snapshot, so that a statement that had to wait for a table sees
     // the changes made during the wait.
+    let version = ctx.txn.batch().map(|_| ctx.engine.catalog.view().version());
     let tables = StatementTables::of(ctx, statement).await?;
     check_read_only(ctx, statement, &tables)?;
     let work = ctx
@@ -90,8 +92,21 @@ async fn run_fresh(
         .statement(&ctx.vars, access(ctx, statement, &tables))
         .await?;
     let eval = eval_context(ctx, is_dml(statement), params);
-    let planned = plan(ctx, statement, &tables, &eval, work.read_ts, PlanMode::default()).await?;
-    let plan = DigestedPlan::new(planned);
+    let plan = match ctx.txn.batch().and_then(|batch| batch.snapshot) {
+        Some(snapshot) => {
+            Box::pin(batch_plan::plan_batch(
+                ctx,
+                statement,
+                (&tables, version),
+                &eval,
+                snapshot,
+            ))
+            .await?
+        }
+        None => {
+            DigestedPlan::new(plan(ctx, statement, &tables, &eval, work.read_ts, PlanMode::default()).await?)
+        }
+    };
     let _shown = ctx.statement.show_plan(&plan, params);
     let result = run_planned(ctx, &plan.planned, &eval, work, sink).await;
     ctx.plan = Some(plan);

@@ -5,7 +5,8 @@
 //! summary's lock is taken only by readers and when a session runs a statement for the first time.
 //!
 //! `by_digest` merges the entries as MySQL's Performance Schema groups them. It takes quantiles from
-//! `latency_histogram`, and the numbers of scans and sorts from `operator_counts`.
+//! `latency_histogram`, and the numbers of scans and sorts from `operator_counts`. `stored` keeps the statements'
+//! normalized text in the store.
 
 mod by_digest;
 mod counters;
@@ -13,6 +14,7 @@ mod index_usage;
 mod latency_histogram;
 mod operator_counts;
 pub(crate) mod recorder;
+pub(crate) mod stored;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -32,6 +34,9 @@ use index_usage::IndexUsage;
 pub use operator_counts::OperatorCounts;
 pub use recorder::{DigestedPlan, Execution, Recorder};
 
+/// The comment in the queries with which a migration copies and verifies rows. They follow the schema, so no change
+/// breaks them.
+pub const COPY_COMMENT: &str = "/* ilmenite migrate */";
 /// The number of recent slow statements retained in memory. The log contains all slow statements.
 const SLOW_KEPT: usize = 200;
 
@@ -42,6 +47,7 @@ pub struct Summary {
     indexes: IndexUsage,
     slow: Mutex<VecDeque<SummaryRow>>,
     full_scans: Mutex<BTreeMap<TableId, FullScans>>,
+    saver: tokio::sync::Mutex<stored::StatementSaver>,
 }
 
 /// The full scans of one table.
@@ -108,12 +114,36 @@ impl Summary {
         }
     }
 
-    /// Discards the statistics of all statements. Index usage is retained, so that no index appears unused.
-    pub fn clear_statements(&self) {
+    /// Discards the statistics of all statements, and the stored ones. Index usage is retained, so that no index appears
+    /// unused.
+    pub async fn clear_statements(&self, catalog: &Catalog) -> ilmenite_error::Result<()> {
+        let mut saver = self.saver.lock().await;
+        saver.clear(catalog.store()).await?;
         let mut state = self.state.lock();
         state.entries.clear();
         (state.evicted, state.evicted_operators) = Default::default();
         state.cleared_ms = state.since_ms.map(|_| clock::wall_ms());
+        Ok(())
+    }
+
+    pub async fn save_statements(&self, catalog: &Catalog) -> ilmenite_error::Result<()> {
+        self.saver.lock().await.save(self, catalog).await
+    }
+
+    /// Returns the rows that `is_wanted` accepts by their key, the time of their last execution and their count.
+    fn statements_where(&self, is_wanted: impl Fn(&SummaryKey, u64, u64) -> bool) -> Vec<SummaryRow> {
+        let state = self.state.lock();
+        let entries = state
+            .entries
+            .iter()
+            .map(|(key, entry)| (key, entry, entry.counters.read()));
+        let wanted = entries.filter(|(key, _, totals)| is_wanted(key, totals.last_ms, totals.count));
+        let row = |(key, entry, totals): (&SummaryKey, &Entry, Totals)| SummaryRow {
+            key: Some(key.clone()),
+            sample: entry.sample.clone(),
+            totals,
+        };
+        wanted.map(row).collect()
     }
 
     fn count_full_scans(&self, execution: &Execution<'_>) {

@@ -186,10 +186,13 @@ impl SessionTxn {
         self.pins.lock().relink(table);
     }
 
-    /// Returns the keys to which a backfill restricts the current statement.
-    pub(crate) fn batch_keys(&self) -> Option<&ilmenite_store::KeyRange> {
-        let (_, keys) = self.recorder.as_ref()?.batch.as_ref()?;
-        (!self.is_nested()).then_some(keys)
+    /// Returns the part of a backfill that the current statement runs.
+    pub(crate) fn batch(&self) -> Option<&Arc<ilmenite_executor::BackfillBatch>> {
+        self.recorder
+            .as_ref()?
+            .batch
+            .as_ref()
+            .filter(|_| !self.is_nested())
     }
 
     /// Records that a job has committed on behalf of the current statement.
@@ -534,10 +537,6 @@ impl SessionTxn {
 
     /// Connects a transaction to the connection's memory quota and to the node's services.
     fn attach(&self, txn: &mut Transaction) {
-        if self.recorder.is_some() {
-            // The recorder could not find staged writes.
-            txn.keep_in_memory();
-        }
         txn.count_memory(&self.memory);
         txn.allow_spilling(&self.spill_dir, self.memory.quota_bytes());
         self.row_locks.observe(txn, &self.current_statement.text);
@@ -611,7 +610,7 @@ impl SessionTxn {
     async fn commit_one(&self, mut txn: Transaction) -> Result<()> {
         if let Some(recorder) = &self.recorder {
             let tables = self.pins.lock().tables(|table| table.has_rows());
-            Box::pin(recorder.record(&mut txn, &self.catalog.view(), tables)).await?;
+            Box::pin(recorder.record(&mut txn, &self.catalog, tables)).await?;
         }
         if txn.is_read_only() {
             return Ok(txn.commit_read_only().await?);

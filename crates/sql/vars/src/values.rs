@@ -477,6 +477,11 @@ impl SessionVars {
         }
     }
 
+    /// Turns `sql_safe_updates` off for a batch, whose statement has passed it as a whole.
+    pub fn allow_unsafe_updates(&mut self) {
+        self.typed.guards.safe_updates = false;
+    }
+
     /// Sets a session value by name, without validating it.
     pub fn set_by_name(&mut self, name: &str, value: &str) {
         if let Some(at) = position(name) {

@@ -17,6 +17,12 @@ pub struct KeyChange {
     pub new: Option<Bytes>,
 }
 
+impl KeyChange {
+    pub fn bytes(&self) -> usize {
+        self.key.len() + self.old.iter().chain(&self.new).map(Bytes::len).sum::<usize>()
+    }
+}
+
 /// An iterator over the keys whose values differ between two scans, in key order.
 pub struct ScanDiff {
     old: Cursor,

@@ -2,6 +2,7 @@
 //! outgrows its buffer moves its writes into the store (`staging`) or to the node's disk (`spilling`),
 //! depending on the engine.
 
+mod changes;
 mod held_values;
 mod lock_batch;
 mod locker;
@@ -233,19 +234,6 @@ impl Transaction {
     /// Returns the buffered writes in key order. A `None` value is a deletion.
     pub fn buffered_writes(&self) -> impl Iterator<Item = (&Bytes, Option<&Bytes>)> {
         self.writes.iter().map(|(key, w)| (key, w.value.as_ref()))
-    }
-
-    /// Returns the first `limit` buffered or spilled writes in a range. It does not see staged writes, so the
-    /// caller must have called `keep_in_memory`.
-    pub fn first_writes(&self, range: &KeyRange, limit: usize) -> Result<Vec<(Bytes, Option<Bytes>)>> {
-        let mut writes = BTreeMap::new();
-        for spilled in self.spill.runs.scan(range, false)?.take(limit) {
-            let (key, write) = spilled?;
-            writes.insert(key, write.value);
-        }
-        let buffered = self.writes.range::<Bytes, _>(bounds(range)).take(limit);
-        writes.extend(buffered.map(|(key, write)| (key.clone(), write.value.clone())));
-        Ok(writes.into_iter().take(limit).collect())
     }
 
     /// Scans the snapshot overlaid with the transaction's current writes. Later writes are not visible to the

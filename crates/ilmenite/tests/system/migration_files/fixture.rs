@@ -84,6 +84,9 @@ pub(super) const STEPS: &[&[&str]] = &[
         "INSERT INTO h (v) VALUES (ROW_COUNT())",
     ],
     &["TRUNCATE TABLE c"],
+    &["DELETE FROM p WHERE id + 5 NOT IN (SELECT p FROM c) AND id % 2 = 0"],
+    &["UPDATE p JOIN (SELECT id % 9 AS k, COUNT(*) AS m FROM r GROUP BY k) g ON g.k = p.n SET p.d = g.m"],
+    &["INSERT INTO h (id, v) SELECT id, 7 FROM p"],
 ];
 pub(super) const FAILURES: [&str; 3] = [
     "INSERT INTO nowhere VALUES (1)",

@@ -15,9 +15,9 @@ use crate::support::migration_files::{assert_same, contents, control};
 use crate::support::{Server, run};
 
 const CRASHES: [&str; 5] = [
-    "frontend::script_checkpoint::before",
-    "frontend::script_checkpoint::after",
-    "frontend::script_revert::before",
+    "script::checkpoint::before",
+    "script::checkpoint::after",
+    "script::revert::before",
     "ddl::step::after",
     "ddl::finish::before",
 ];
@@ -39,7 +39,7 @@ fn random_file(rng: &mut StdRng) -> Vec<&'static str> {
 }
 
 /// Returns the result of the statements in a twin database, or `None` if one fails.
-async fn complete_result(server: &Server, statements: &[&str]) -> Option<Vec<String>> {
+pub(super) async fn complete_result(server: &Server, statements: &[&str]) -> Option<Vec<String>> {
     let conn = &mut server.connect().await;
     create(conn, "twin").await;
     for statement in statements {
@@ -48,14 +48,14 @@ async fn complete_result(server: &Server, statements: &[&str]) -> Option<Vec<Str
     Some(contents(conn).await)
 }
 
-async fn connect(server: &Server) -> Conn {
+pub(super) async fn connect(server: &Server) -> Conn {
     let mut conn = server.connect().await;
     run(&mut conn, "USE shop").await;
     conn
 }
 
 /// Waits until no job is left. If the server crashes first, it is started again. Returns whether it crashed.
-async fn finish_jobs(server: &mut Server) -> bool {
+pub(super) async fn finish_jobs(server: &mut Server) -> bool {
     let mut conn = Conn::new(server.opts()).await.ok();
     let active = "SELECT COUNT(*) FROM information_schema.ddl_jobs WHERE STATE NOT IN ('synced', 'cancelled', 'rollback done')";
     while let Some(count) = async { conn.as_mut()?.query_first::<u32, _>(active).await.ok()? }.await {
@@ -71,7 +71,7 @@ async fn finish_jobs(server: &mut Server) -> bool {
     has_crashed
 }
 
-async fn restart(server: &mut Server, failpoints: &[String]) {
+pub(super) async fn restart(server: &mut Server, failpoints: &[String]) {
     server.kill();
     server.set_failpoints(failpoints);
     server.restart().await;

@@ -15,6 +15,10 @@ const WIDENINGS: [&str; 2] = [
     "ALTER TABLE c MODIFY p BIGINT; DELETE FROM p WHERE id = 3; ALTER TABLE p MODIFY id BIGINT",
 ];
 
+/// A file whose rollback gives columns their exact old values, in tables with and without a key.
+const CONVERSIONS: &str = "ALTER TABLE p MODIFY d DECIMAL(6,1); ALTER TABLE h MODIFY v DECIMAL(12,2); UPDATE h SET v = v + 0.25; \
+                           ALTER TABLE h MODIFY v INT; ALTER TABLE p MODIFY n VARCHAR(9)";
+
 /// Returns the columns, indexes, foreign keys, triggers and rows of the database `shop`.
 async fn state(conn: &mut Conn) -> Vec<String> {
     let mut queries = [
@@ -52,7 +56,7 @@ async fn check_replica(replica: &mut Conn) {
     let mixed = [0, 2, 3, 4, 9, 24, 26, 28]
         .map(|group| STEPS[group].join(";"))
         .join(";");
-    for text in [&*mixed].into_iter().chain(WIDENINGS) {
+    for text in [&*mixed, CONVERSIONS].into_iter().chain(WIDENINGS) {
         let mut id = 0;
         for ending in [Some(FAILURES[0]), Some(""), None] {
             match ending {
@@ -69,6 +73,11 @@ async fn check_replica(replica: &mut Conn) {
             );
         }
     }
+    let log = rows(conn, "SHOW BINLOG EVENTS").await.concat().concat();
+    assert!(
+        log.contains("ALTER TABLE") && !log.contains("TRUNCATE"),
+        "a rollback has emptied a table"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

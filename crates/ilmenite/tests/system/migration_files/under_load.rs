@@ -66,7 +66,7 @@ async fn assert_applied(conn: &mut Conn) {
 
 async fn assert_undone(conn: &mut Conn, definition: &[Vec<String>]) {
     assert_eq!(rows(conn, "SHOW CREATE TABLE t").await, definition);
-    let wrong = "SELECT COUNT(*) FROM t WHERE NOT (price <=> id / 100 AND (version = 0 OR visits > 0))";
+    let wrong = "SELECT COUNT(*) FROM t WHERE NOT (price <=> id / 100 AND version = 0)";
     assert_eq!(number(conn, wrong).await, 0);
     assert_eq!(
         number(conn, "SELECT COUNT(*) FROM t").await,

@@ -136,13 +136,15 @@ pub enum Admin {
     ShowDdlJobQueries {
         ids: Vec<i64>,
     },
-    /// `ADMIN {APPLY | CHECK} FILE name FROM text [AFTER JOB id]`.
+    /// `ADMIN {APPLY | CHECK | RECORD} FILE name FROM text [AFTER JOB id]`.
     File {
-        applies: bool,
+        action: FileAction,
         name: crate::sql::Expr,
         text: crate::sql::Expr,
         after: Option<i64>,
     },
+    /// `ADMIN FORGET FILE name`.
+    ForgetFile(crate::sql::Expr),
     ShowDdlJobQueriesLimit {
         limit: u64,
         offset: u64,
@@ -205,4 +207,11 @@ pub enum SplitPoints {
         regions: u64,
     },
     By(Vec<Vec<sql::Expr>>),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FileAction {
+    Apply,
+    Check,
+    Record,
 }

@@ -6,6 +6,7 @@
 //! - A column whose default depends on the time is added with the value that the existing rows received, and
 //!   then gets its real default.
 //! - A column that an undo restores is added first, then filled by row events, and then gets its indexes.
+//! - A column whose conversion an undo takes back is converted, and row events then give it its exact old values.
 //! - Each new FULLTEXT index gets a statement of its own, because InnoDB builds only one at a time.
 //! - A foreign key is dropped while its two sides have integers of different sizes, and is added again afterwards.
 //! - If MySQL's values cannot be predicted, the table is truncated, altered and filled again.
@@ -132,6 +133,12 @@ pub(super) fn alter_table(
     }
     if reloads {
         log.insert_all(new, change.commit_ts);
+    } else if is_restored_in_place(&old.table, &new.table) {
+        let converted = RowSet {
+            converted_to: Some(new.table.clone()),
+            ..old.rows(change.commit_ts.prev())
+        };
+        log.change_rows(new, Some(converted), Some(new.rows(change.commit_ts)));
     }
     for (child, key) in keys_unknown_to_mysql(&old.table, change.before, change.after) {
         let clause = with_stored_spelling(key, change.after).clause(&child.database);
@@ -208,6 +215,33 @@ pub(crate) fn converts_differently(old: &TableInfo, new: &TableInfo, zone: &str)
         || converts
         || needs_reload_to_restore(old, new)
         || (uses_time_zone(old, new) && !has_usable_zone)
+}
+
+/// Returns whether an undo restores the exact values of converted columns, and a replica can keep its rows meanwhile.
+/// Its own conversion must then be predictable, and must not cause a duplicate.
+pub(super) fn is_restored_in_place(old: &TableInfo, new: &TableInfo) -> bool {
+    let lineages = |table: &TableInfo| Vec::from_iter(table.public_columns().map(ColumnInfo::lineage));
+    let converted = Vec::from_iter(continued(old, new).filter(|(was, column)| was.id != column.id));
+    let is_simple = |(was, column): &(&ColumnInfo, &ColumnInfo)| {
+        let mut keys = new
+            .indexes
+            .iter()
+            .filter(|index| index.unique)
+            .flat_map(|index| &index.columns);
+        !has_own_conversion(&was.field_type, &column.field_type)
+            && !column.field_type.flags.has(FieldFlags::PRI_KEY)
+            && !column.field_type.flags.has(FieldFlags::AUTO_INCREMENT)
+            && keys.all(|part| part.offset != column.offset)
+    };
+    let has_primary_key = new
+        .public_columns()
+        .any(|column| column.field_type.flags.has(FieldFlags::PRI_KEY));
+    converted.iter().any(|(_, column)| new.restored_from(column.id).is_some())
+        && converted.iter().all(is_simple)
+        && lineages(old) == lineages(new)
+        && !uses_time_zone(old, new)
+        // Without a key, a replica finds a row by all its values, of which the generated ones are not predicted.
+        && (has_primary_key || new.public_columns().all(|column| !column.is_generated()))
 }
 
 /// Returns whether an undo restores columns that `restore_columns` cannot fill. Its updates need an intermediate

@@ -29,7 +29,12 @@ pub struct Script {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ScriptSubject {
-    Backfill { table: TableName, deletes: bool },
+    Backfill {
+        table: TableName,
+        deletes: bool,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        inserts: bool,
+    },
     File(MigrationFile),
 }
 

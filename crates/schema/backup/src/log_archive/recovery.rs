@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt, TryStreamExt, stream};
+use ilmenite_catalog::file_history::AppliedFile;
 use ilmenite_catalog::{DatabaseProgram, ProgramId, SchemaId, SchemaInfo, TableId, TableInfo};
 use ilmenite_sort::RunMeta;
 use ilmenite_store::Timestamp;
@@ -213,6 +214,8 @@ struct RecoveredCatalog {
     databases: BTreeMap<SchemaId, SchemaInfo>,
     tables: BTreeMap<TableId, TableHistory>,
     programs: BTreeMap<ProgramId, (SchemaId, DatabaseProgram)>,
+    /// The backup's histories of migration files, which the log does not continue.
+    files: BTreeMap<SchemaId, Vec<AppliedFile>>,
 }
 
 impl RecoveredCatalog {
@@ -223,8 +226,12 @@ impl RecoveredCatalog {
             info,
             tables,
             programs,
+            files,
         } in std::mem::take(&mut manifest.databases)
         {
+            catalog
+                .files
+                .extend(files.map(|files| (info.history_id(), files)));
             for table in tables {
                 catalog.start_table(info.id, (manifest.snapshot, table), StartingRows::Backup);
             }
@@ -286,6 +293,7 @@ impl RecoveredCatalog {
                     info: info.clone(),
                     tables: Vec::new(),
                     programs: Vec::new(),
+                    files: self.files.get(&info.history_id()).cloned(),
                 },
             );
         }

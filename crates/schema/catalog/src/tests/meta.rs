@@ -12,6 +12,7 @@ async fn metadata_round_trips_through_the_store() {
         charset: "utf8mb4".into(),
         collate: "utf8mb4_bin".into(),
         state: SchemaState::Public,
+        continued_history: None,
         unknown: Default::default(),
     };
     let mut txn = begin(&t.store).await;
@@ -189,6 +190,7 @@ async fn unknown_json_fields_survive_a_rewrite() {
         charset: "utf8mb4".into(),
         collate: "utf8mb4_bin".into(),
         state: SchemaState::Public,
+        continued_history: None,
         unknown: Default::default(),
     })
     .unwrap();

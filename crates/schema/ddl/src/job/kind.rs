@@ -93,6 +93,7 @@ job_types! {
     ApplyFile = 213, "apply file";
     UndoBatch = 214, "undo batch";
     UndoFile = 215, "undo file";
+    BatchInsert = 216, "batch insert";
 }
 
 impl From<JobType> for u8 {
@@ -128,6 +129,7 @@ impl JobType {
             DdlStatement::TruncateTable { .. } => JobType::TruncateTable,
             DdlStatement::ImportInto(_) => JobType::ImportInto,
             DdlStatement::Script(script) => match (&script.subject, script.is_undo) {
+                (ScriptSubject::Backfill { inserts: true, .. }, false) => JobType::BatchInsert,
                 (ScriptSubject::Backfill { deletes: false, .. }, false) => JobType::BatchUpdate,
                 (ScriptSubject::Backfill { deletes: true, .. }, false) => JobType::BatchDelete,
                 (ScriptSubject::Backfill { .. }, true) => JobType::UndoBatch,

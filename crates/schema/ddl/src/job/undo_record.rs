@@ -17,6 +17,9 @@ pub struct UndoRecord {
     /// Whether ADMIN PURGE DDL JOBS has ended the window. A job that dropped tables has a record only then.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_purged: bool,
+    /// Whether the job is a script of which only some changes have been reverted. Its window then stays open.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_incomplete: bool,
 }
 
 impl UndoRecord {
@@ -26,7 +29,12 @@ impl UndoRecord {
             changes,
             undone_by: None,
             is_purged: false,
+            is_incomplete: false,
         }
+    }
+
+    pub(crate) fn has_expired(&self, now: Timestamp) -> bool {
+        now.millis() >= self.until_ms && !self.is_incomplete
     }
 
     /// Returns the first id of the table, if the job is an ALTER TABLE of its columns, indexes or options.

@@ -1,147 +1,231 @@
-//! The history of migration files. A file has a row from its submission until all of its changes have been reverted.
+//! Keeps the history of migration files in step with their jobs and with restores.
 
-use bytes::Bytes;
-use ilmenite_alter::{JobId, MigrationFile, Result};
-use ilmenite_backfill::job_rows::prefixed_key;
-use ilmenite_base::json_codec;
-use ilmenite_catalog::{SchemaId, SchemaView};
-use ilmenite_store::rows::{self, decode, encode};
-use ilmenite_store::{Check, KeyRange, ScanOptions, Timestamp, Transaction};
-use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+use ilmenite_alter::{DdlError, InvolvedObject, JobId, MigrationFile, Result};
+use ilmenite_base::ErrorClass;
+use ilmenite_catalog::file_history::{AppliedFile, FileState, TableOutline, file_key, files_at};
+use ilmenite_catalog::{Name, SchemaId, SchemaView};
+use ilmenite_error::Error;
+use ilmenite_store::rows::decode;
+use ilmenite_store::{Check, Transaction, TxnMode, rows};
 
 use crate::ddl::Ddl;
-use crate::job::Job;
+use crate::job::{Job, JobType};
 use crate::worker::Worker;
 
-const FILE_PREFIX: &[u8] = b"i/ddl/file/";
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum FileState {
-    /// The job that applies the file has not ended.
-    Running,
-    Applied,
-    /// A rollback or an undo has stopped before it has reverted all changes.
-    Incomplete,
+async fn read(txn: &Transaction, history: SchemaId, name: &str) -> Result<Option<AppliedFile>> {
+    let key = file_key(history, name);
+    Ok(txn.get(&key).await?.map(|raw| decode(&key, &raw)).transpose()?)
 }
 
-impl FileState {
-    pub fn as_str(self) -> &'static str {
-        match self {
-            FileState::Running => "running",
-            FileState::Applied => "applied",
-            FileState::Incomplete => "incomplete",
-        }
-    }
-}
-
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct AppliedFile {
-    /// The database's id, or 0. A new database of the same name therefore has an empty history.
-    pub schema_id: SchemaId,
-    pub name: String,
-    pub checksum: String,
-    pub job: JobId,
-    pub state: FileState,
-    pub submitted_by: String,
-    pub submitted: Timestamp,
-}
-
-json_codec!(AppliedFile);
-
-fn file_key(schema: SchemaId, name: &str) -> Bytes {
-    [&prefixed_key(FILE_PREFIX, schema)[..], name.as_bytes()]
-        .concat()
-        .into()
-}
-
-fn schema_of(view: &SchemaView, file: &MigrationFile) -> SchemaId {
-    view.schema(&file.database.lower).map_or(0, |schema| schema.id)
-}
-
-async fn read(txn: &mut Transaction, key: &Bytes) -> Result<Option<AppliedFile>> {
-    Ok(txn.get(key).await?.map(|raw| decode(key, &raw)).transpose()?)
-}
-
-/// Lists the file that `job` applies. If it is listed already, returns its earlier job instead.
-pub(crate) async fn record_file(
-    txn: &mut Transaction,
-    view: &SchemaView,
-    job: &mut Job,
-    file: &MigrationFile,
-) -> Result<Option<JobId>> {
-    job.schema_id = schema_of(view, file);
-    let key = file_key(job.schema_id, &file.name);
-    if let Some(earlier) = read(txn, &key).await? {
-        return Ok(Some(earlier.job));
-    }
-    let row = AppliedFile {
-        schema_id: job.schema_id,
+fn new_row(history: SchemaId, file: &MigrationFile, submitted_by: &str, txn: &Transaction) -> AppliedFile {
+    AppliedFile {
+        schema_id: history,
         name: file.name.clone(),
         checksum: file.checksum.clone(),
-        job: job.id,
-        state: FileState::Running,
-        submitted_by: job.submitted_by.clone(),
-        submitted: job.start_ts,
-    };
-    txn.put(key, encode(&row)?, Check::Unchanged)?;
-    Ok(None)
+        job: 0,
+        state: FileState::Applied,
+        submitted_by: submitted_by.to_owned(),
+        submitted: txn.start_ts(),
+        tables: Default::default(),
+        drops_database: false,
+    }
 }
 
-/// Returns the key and the row that list the file of `job`, if there are any.
-async fn row_of(txn: &mut Transaction, job: &Job) -> Result<Option<(Bytes, AppliedFile)>> {
+/// Stores the present outline of each table that `row` lists.
+fn outline_tables(row: &mut AppliedFile, view: &SchemaView, database: &Name) {
+    for (name, outline) in &mut row.tables {
+        *outline = view
+            .table(&database.lower, name)
+            .map(|table| TableOutline::of(table));
+    }
+}
+
+/// Returns the row that lists the file of `job`, if there is one.
+async fn row_of(txn: &Transaction, job: &Job) -> Result<Option<AppliedFile>> {
     let Some(file) = job.statement.file() else {
         return Ok(None);
     };
-    let key = file_key(job.schema_id, &file.name);
-    Ok(read(txn, &key)
+    Ok(read(txn, job.schema_id, &file.name)
         .await?
-        .filter(|row| row.job == job.id)
-        .map(|row| (key, row)))
+        .filter(|row| row.job == job.id))
 }
 
-pub(crate) async fn update_file(txn: &mut Transaction, job: &Job, state: FileState) -> Result<()> {
-    if let Some((key, row)) = row_of(txn, job).await? {
-        txn.put(key, encode(&AppliedFile { state, ..row })?, Check::Unchanged)?;
+pub(crate) async fn mark_incomplete(txn: &mut Transaction, job: &Job) -> Result<()> {
+    if let Some(row) = row_of(txn, job).await? {
+        let state = FileState::Incomplete;
+        AppliedFile { state, ..row }.save(txn)?;
     }
     Ok(())
 }
 
 pub(crate) async fn forget_file(txn: &mut Transaction, job: &Job) -> Result<()> {
-    if let Some((key, _)) = row_of(txn, job).await? {
-        txn.delete(key, Check::Unchanged)?;
+    if let Some(row) = row_of(txn, job).await? {
+        txn.delete(row.key(), Check::Unchanged)?;
     }
     Ok(())
+}
+
+/// Gives a database the history of its backup. `has_other_tables` is whether it had tables before the restore.
+pub(crate) async fn restore_history(
+    txn: &mut Transaction,
+    history: SchemaId,
+    restored: Vec<AppliedFile>,
+    has_other_tables: bool,
+) -> Result<()> {
+    let present = files_at(txn.store(), Some(history), txn.start_ts()).await?;
+    let checksums = BTreeSet::from_iter(present.iter().map(|file| &file.checksum));
+    // The files of an unrelated database stay applied to its tables.
+    if !has_other_tables || restored.iter().any(|file| checksums.contains(&file.checksum)) {
+        for file in present.iter().filter(|file| file.state != FileState::Running) {
+            txn.delete(file.key(), Check::Unchanged)?;
+        }
+    }
+    let mut has_running = false;
+    for mut file in restored {
+        if file.state == FileState::Running {
+            // Files run in order, so only the first has begun.
+            if std::mem::replace(&mut has_running, true) {
+                continue;
+            }
+            file.state = FileState::Incomplete;
+        }
+        (file.schema_id, file.job) = (history, 0);
+        file.save(txn)?;
+    }
+    Ok(())
+}
+
+impl Worker {
+    /// Returns the id of a database's history. A file that recreates its database keeps the history meanwhile.
+    async fn history_of(&self, database: &Name) -> Result<SchemaId> {
+        if database.lower.is_empty() {
+            return Ok(0);
+        } else if let Some(schema) = self.catalog.view().schema(&database.lower) {
+            return Ok(schema.history_id());
+        }
+        let jobs = self.rows.jobs().await?;
+        let mut jobs = jobs.iter().map(|stored| &stored.value);
+        let running = jobs.find(|job| {
+            job.statement
+                .file()
+                .is_some_and(|file| file.database.lower == database.lower)
+        });
+        let recreated = || {
+            self.catalog
+                .view()
+                .schema(&database.lower)
+                .map(|schema| schema.history_id())
+        };
+        let unknown = || DdlError::UnknownDatabase {
+            name: database.original.clone(),
+        };
+        running
+            .map(|job| job.schema_id)
+            .or_else(recreated)
+            .ok_or_else(unknown)
+    }
+
+    /// Lists the file that `job` applies. If it is listed already, returns its earlier job instead.
+    pub(crate) async fn list_file(
+        &self,
+        txn: &mut Transaction,
+        job: &mut Job,
+        file: &MigrationFile,
+    ) -> Result<Option<JobId>> {
+        job.schema_id = self.history_of(&file.database).await?;
+        if let Some(earlier) = read(txn, job.schema_id, &file.name).await? {
+            return Ok(Some(earlier.job));
+        }
+        let mut row = new_row(job.schema_id, file, &job.submitted_by, txn);
+        (row.job, row.state) = (job.id, FileState::Running);
+        row.save(txn)?;
+        Ok(None)
+    }
+
+    /// Marks the file of `job` as applied, and outlines the tables that its `steps` have changed.
+    pub(crate) async fn mark_applied(
+        &self,
+        txn: &mut Transaction,
+        job: &Job,
+        steps: &[(u64, JobId)],
+    ) -> Result<()> {
+        let Some((mut row, file)) = row_of(txn, job).await?.zip(job.statement.file()) else {
+            return Ok(());
+        };
+        for (_, id) in steps {
+            let Some(step) = self.rows.history(*id).await? else {
+                continue;
+            };
+            for InvolvedObject { schema, table } in step.statement.involved_objects() {
+                match table {
+                    _ if schema != file.database.lower => {}
+                    Some(table) if table.is_empty() => {}
+                    Some(table) => drop(row.tables.insert(table, None)),
+                    None => row.drops_database |= step.kind == JobType::DropSchema,
+                }
+            }
+        }
+        outline_tables(&mut row, &self.catalog.view(), &file.database);
+        row.state = FileState::Applied;
+        Ok(row.save(txn)?)
+    }
+
+    /// Returns whether `job` has applied a file that is now partly reverted.
+    pub(crate) async fn is_incomplete(&self, job: &Job) -> Result<bool> {
+        let txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;
+        Ok(row_of(&txn, job)
+            .await?
+            .is_some_and(|row| row.state == FileState::Incomplete))
+    }
 }
 
 impl Ddl {
     /// Returns the history's row for a file of this name and database.
     pub async fn applied_file(&self, file: &MigrationFile) -> Result<Option<AppliedFile>> {
-        let key = file_key(schema_of(&self.worker.catalog.view(), file), &file.name);
+        let key = file_key(self.worker.history_of(&file.database).await?, &file.name);
         Ok(rows::read(&self.worker.store, key).await?.map(|row| row.value))
     }
 
-    /// Returns the files of all databases, including dropped ones, in the order of submission.
-    pub async fn applied_files(&self) -> Result<Vec<AppliedFile>> {
-        let rows = rows::scan(
-            &self.worker.store,
-            KeyRange::prefix(FILE_PREFIX),
-            ScanOptions::default(),
-        )
-        .await?;
-        let mut files: Vec<AppliedFile> = rows.into_iter().map(|row| row.value).collect();
-        files.sort_by_key(|file| file.job);
-        Ok(files)
+    /// Implements ADMIN RECORD FILE, which lists a file as applied and accepts the present state of its tables.
+    pub async fn record_file(&self, file: &MigrationFile, submitted_by: &str) -> Result<()> {
+        let (mut txn, history, known) = self.edit_history(&file.database, &file.name).await?;
+        let mut row = known.unwrap_or_else(|| new_row(history, file, submitted_by, &txn));
+        if row.state != FileState::Applied {
+            // The rest of its rollback would otherwise remove the row.
+            (row.job, row.state) = (0, FileState::Applied);
+        }
+        row.checksum.clone_from(&file.checksum);
+        outline_tables(&mut row, &self.worker.catalog.view(), &file.database);
+        row.save(&mut txn)?;
+        txn.commit(self.worker.catalog.commit_options()?).await?;
+        Ok(())
     }
-}
 
-impl Worker {
-    /// Returns whether `job` has applied a file that is now partly reverted.
-    pub(crate) async fn is_incomplete(&self, job: &Job) -> Result<bool> {
-        let Some(file) = job.statement.file() else {
+    /// Implements ADMIN FORGET FILE. Returns whether the history had the file.
+    pub async fn forget_file(&self, database: &Name, name: &str) -> Result<bool> {
+        let (mut txn, _, Some(row)) = self.edit_history(database, name).await? else {
             return Ok(false);
         };
-        let row = rows::read::<AppliedFile>(&self.store, file_key(job.schema_id, &file.name)).await?;
-        Ok(row.is_some_and(|row| row.value.job == job.id && row.value.state == FileState::Incomplete))
+        txn.delete(row.key(), Check::Unchanged)?;
+        txn.commit(self.worker.catalog.commit_options()?).await?;
+        Ok(true)
+    }
+
+    async fn edit_history(
+        &self,
+        database: &Name,
+        name: &str,
+    ) -> Result<(Transaction, SchemaId, Option<AppliedFile>)> {
+        let history = self.worker.history_of(database).await?;
+        let txn = Transaction::begin(&self.worker.store, TxnMode::Optimistic).await?;
+        match read(&txn, history, name).await? {
+            Some(row) if row.state == FileState::Running => {
+                let message = format!("job {} is applying {name}; wait for it, or cancel it", row.job);
+                Err(Error::other(ErrorClass::User, message).into())
+            }
+            row => Ok((txn, history, row)),
+        }
     }
 }

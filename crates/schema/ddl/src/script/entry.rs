@@ -7,6 +7,7 @@ use bytes::{Buf, BufMut, Bytes};
 use ilmenite_alter::{DdlError, JobId, Result, StepRole};
 use ilmenite_base::json_codec;
 use ilmenite_catalog::{TableId, TableInfo};
+use ilmenite_store::KeyChange;
 use ilmenite_store::rows::{decode, encode};
 use serde::{Deserialize, Serialize};
 
@@ -32,23 +33,70 @@ pub struct RowChanges {
     /// Whether no earlier entry belongs to the same transaction.
     pub begins_transaction: bool,
     pub checks_foreign_keys: bool,
+    /// The table's `count_row_moves` after the transaction, if it is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub row_moves: Option<u64>,
+    /// Whether the transaction has moved rows of the table, so that one key can stand for two different rows.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub moves_rows: bool,
+    /// The reason why the entry's only row has not been restored, if the entry is a conflict.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conflict: Option<ConflictReason>,
     #[serde(skip)]
-    pub rows: Vec<RowImages>,
+    pub rows: Vec<KeyChange>,
+}
+
+impl RowChanges {
+    pub fn new(table: &TableInfo, checks_foreign_keys: bool) -> RowChanges {
+        RowChanges {
+            table: version_of(table),
+            begins_transaction: false,
+            checks_foreign_keys,
+            row_moves: None,
+            moves_rows: false,
+            conflict: None,
+            rows: Vec::new(),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ConflictReason {
+    Overwritten,
+    Moved,
+    KeyTaken,
+    Duplicate,
+    NoParent,
+    Referenced,
+    Check,
+    NoPartition,
+    Dependent,
+}
+
+impl ConflictReason {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            ConflictReason::Overwritten => "a value of the job was overwritten meanwhile",
+            ConflictReason::Moved => "the row may have been moved to another key",
+            ConflictReason::KeyTaken => "another row has the deleted row's primary key",
+            ConflictReason::Duplicate => "another row has the old row's unique key",
+            ConflictReason::NoParent => "the old row's parent does not exist",
+            ConflictReason::Referenced => "another row references the row",
+            ConflictReason::Check => "the old row violates a CHECK constraint",
+            ConflictReason::NoPartition => "the old row fits no partition",
+            ConflictReason::Dependent => {
+                "the row can be restored only together with another row that conflicts"
+            }
+        }
+    }
 }
 
 /// The id and the `update_ts` of a table's definition.
-pub(super) type TableVersion = (TableId, u64);
+pub type TableVersion = (TableId, u64);
 
 pub(super) fn version_of(table: &TableInfo) -> TableVersion {
     (table.id, table.update_ts)
-}
-
-/// A stored row before and after a transaction. `None` means that the row did not exist.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RowImages {
-    pub key: Bytes,
-    pub old: Option<Bytes>,
-    pub new: Option<Bytes>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -79,8 +127,15 @@ fn take_value(input: &mut Bytes) -> Result<Option<Bytes>> {
 }
 
 impl JournalEntry {
+    pub fn into_rows(self) -> Result<RowChanges> {
+        match self {
+            JournalEntry::Rows(changes) => Ok(changes),
+            JournalEntry::Job(_) => Err(damaged()),
+        }
+    }
+
     /// Returns the entry's main value, and the new rows.
-    pub(super) fn encode(self) -> Result<(Vec<u8>, Vec<u8>)> {
+    pub(super) fn encode(self) -> Result<[Vec<u8>; 2]> {
         let (header, rows) = match self {
             JournalEntry::Job(step) => (EntryHeader::Job(step), Vec::new()),
             JournalEntry::Rows(mut changes) => {
@@ -94,7 +149,7 @@ impl JournalEntry {
             put_value(&mut main, row.old.as_ref());
             put_value(&mut new, row.new.as_ref());
         }
-        Ok((main, new))
+        Ok([main, new])
     }
 
     pub(super) fn decode(key: &[u8], main: Option<Bytes>, new: Option<Bytes>) -> Result<JournalEntry> {
@@ -104,7 +159,7 @@ impl JournalEntry {
             EntryHeader::Job(step) => Ok(JournalEntry::Job(step)),
             EntryHeader::Rows(mut changes) => {
                 while !main.is_empty() {
-                    changes.rows.push(RowImages {
+                    changes.rows.push(KeyChange {
                         key: take_value(&mut main)?.ok_or_else(damaged)?,
                         old: take_value(&mut main)?,
                         new: take_value(&mut new)?,

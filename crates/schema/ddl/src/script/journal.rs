@@ -13,12 +13,12 @@ use ilmenite_store::rows::{self, StoredMetadataRow, encode};
 use ilmenite_store::{Check, KeyRange, Precondition, ScanOptions, StoreRef, Timestamp, Transaction, TxnMode};
 use serde::{Deserialize, Serialize};
 
-use super::entry::{JobStep, JournalEntry, RowChanges, RowImages, TableVersion, version_of};
+use super::entry::{JobStep, JournalEntry, RowChanges, TableVersion, version_of};
 
 const HEAD_PREFIX: &[u8] = b"i/ddl/journal/head/";
 const BODY_PREFIX: &[u8] = b"i/ddl/journal/body/";
-/// The maximum number of rows that a job lists as left alone.
-pub const MAX_LISTED_ROWS: usize = 1000;
+/// The size of a transaction's entries above which they are stored ahead of its commit.
+const AHEAD_BYTES: usize = 4 << 20;
 const MAX_WARNINGS: usize = 64;
 /// The number of table definitions that are remembered as stored.
 const KNOWN_DEFINITIONS: usize = 8;
@@ -37,13 +37,24 @@ pub struct JournalHead {
     pub reversing_job: Option<JobId>,
     /// The number of statements of the last entry's reversal that have succeeded.
     pub reversed_statements: usize,
-    /// The number of rows that were not reverted.
-    pub skipped_rows: u64,
+    /// The number of rows that could not be restored.
+    #[serde(rename = "skipped_rows")]
+    pub conflicts: u64,
     /// The number of the first entry that was made without `foreign_key_checks`, and so may have left orphans.
     pub first_unchecked: Option<u64>,
 }
 
 impl JournalHead {
+    /// Returns whether a rollback or an undo has reverted something, but not everything.
+    pub(crate) fn is_partly_reverted(&self) -> bool {
+        let has_begun = self.state.entries_to_revert > self.entries || self.reversed_statements > 0;
+        has_begun && !self.is_empty()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries == 0 && self.conflicts == 0
+    }
+
     /// Records the value of `foreign_key_checks` for the next entry.
     pub(crate) fn note_checks(&mut self, checks_foreign_keys: bool) {
         if !checks_foreign_keys {
@@ -80,7 +91,7 @@ impl ScriptState {
     }
 }
 
-/// A row that a rollback or an undo has left alone.
+/// A row that a rollback or an undo of release 0.3 has left alone.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SkippedRow {
     pub table: TableName,
@@ -90,12 +101,7 @@ pub struct SkippedRow {
     pub key: Vec<u8>,
 }
 
-#[derive(Default, Serialize, Deserialize)]
-struct SkippedRows(Vec<SkippedRow>);
-
-json_codec!(SkippedRows);
-
-fn body_key(job: JobId, kind: u8, numbers: &[u64]) -> Bytes {
+pub(super) fn body_key(job: JobId, kind: u8, numbers: &[u64]) -> Bytes {
     let mut key = [&prefixed_key(BODY_PREFIX, job)[..], &[kind]].concat();
     key.extend(numbers.iter().flat_map(|number| number.to_be_bytes()));
     key.into()
@@ -107,10 +113,6 @@ fn entry_keys(job: JobId, number: u64) -> [Bytes; 2] {
 
 fn definition_key(job: JobId, (table, update_ts): TableVersion) -> Bytes {
     body_key(job, b'd', &[table as u64, update_ts])
-}
-
-fn skipped_key(job: JobId) -> Bytes {
-    body_key(job, b's', &[])
 }
 
 async fn read_entry(store: &StoreRef, job: JobId, number: u64) -> Result<JournalEntry> {
@@ -168,17 +170,19 @@ pub(crate) async fn remove_journal(store: &StoreRef, catalog: &Catalog, job: Job
 /// A run's access to its journal.
 #[derive(Clone)]
 pub struct Journal {
-    store: StoreRef,
+    pub(super) store: StoreRef,
     pub run: ScriptRun,
 }
 
 /// A change to a journal, which `finish` completes.
 #[must_use]
 pub struct JournalWrite {
-    job: JobId,
+    pub(super) job: JobId,
     stored: Precondition,
     pub head: JournalHead,
     has_rows: bool,
+    /// The keys and values of the new entries that are not stored yet.
+    appended: Vec<(Bytes, Vec<u8>)>,
 }
 
 impl Journal {
@@ -202,6 +206,7 @@ impl Journal {
             stored: stored.unchanged(),
             head: stored.value,
             has_rows: false,
+            appended: Vec::new(),
         })
     }
 
@@ -242,75 +247,68 @@ impl Journal {
         read_entry(&self.store, self.run.journal, number).await
     }
 
-    /// Returns the definition that a table had when `changes` were made.
-    pub async fn definition(&self, changes: &RowChanges) -> Result<TableInfo> {
-        let stored = rows::read(&self.store, definition_key(self.run.journal, changes.table)).await?;
+    pub async fn definition(&self, version: TableVersion) -> Result<TableInfo> {
+        let stored = rows::read(&self.store, definition_key(self.run.journal, version)).await?;
         let missing = || DdlError::permanent("a job's journal lacks the definition of a table");
         Ok(stored.ok_or_else(missing)?.value)
-    }
-
-    pub(crate) async fn skipped_rows(&self) -> Result<Vec<SkippedRow>> {
-        let stored = rows::read::<SkippedRows>(&self.store, skipped_key(self.run.journal)).await?;
-        Ok(stored.map_or(Vec::new(), |stored| stored.value.0))
-    }
-
-    /// Counts rows as left alone, and lists the first `MAX_LISTED_ROWS` of the journal.
-    pub async fn skip_rows(
-        &self,
-        write: &mut JournalWrite,
-        txn: &mut Transaction,
-        count: u64,
-        rows: Vec<SkippedRow>,
-    ) -> Result<()> {
-        if !rows.is_empty() && write.head.skipped_rows < MAX_LISTED_ROWS as u64 {
-            let mut listed = self.skipped_rows().await?;
-            listed.extend(rows);
-            listed.truncate(MAX_LISTED_ROWS);
-            txn.put(skipped_key(write.job), encode(&SkippedRows(listed))?, Check::None)?;
-        }
-        write.head.skipped_rows += count;
-        Ok(())
     }
 }
 
 impl JournalWrite {
-    fn push(&mut self, txn: &mut Transaction, entry: JournalEntry) -> Result<()> {
-        let ([main_key, new_key], (main, new)) = (entry_keys(self.job, self.head.entries), entry.encode()?);
-        txn.put(main_key, main, Check::None)?;
-        if !new.is_empty() {
-            txn.put(new_key, new, Check::None)?;
-        }
+    fn push(&mut self, entry: JournalEntry) -> Result<()> {
+        let parts = entry_keys(self.job, self.head.entries)
+            .into_iter()
+            .zip(entry.encode()?);
+        self.appended.extend(parts.filter(|(_, value)| !value.is_empty()));
         self.head.entries += 1;
         Ok(())
     }
 
-    pub(crate) fn push_job(&mut self, txn: &mut Transaction, step: JobStep) -> Result<()> {
-        self.head.steps.push((self.head.entries, step.job));
-        self.push(txn, JournalEntry::Job(step))
+    /// Stores the new entries now if they are large, because a transaction keeps such keys in memory. They have no
+    /// effect until the new head has committed.
+    pub async fn write_ahead(&mut self, catalog: &Catalog) -> Result<()> {
+        if self.appended.iter().map(|(_, value)| value.len()).sum::<usize>() >= AHEAD_BYTES {
+            let mut txn = Transaction::begin(catalog.store(), TxnMode::Optimistic).await?;
+            self.add_to(&mut txn)?;
+            txn.commit(catalog.commit_options()?).await?;
+        }
+        Ok(())
     }
 
-    /// Appends rows that `txn` changes.
-    pub fn push_rows(
-        &mut self,
-        txn: &mut Transaction,
-        table: &TableInfo,
-        checks_foreign_keys: bool,
-        rows: Vec<RowImages>,
-    ) -> Result<()> {
+    fn add_to(&mut self, txn: &mut Transaction) -> Result<()> {
+        for (key, value) in self.appended.drain(..) {
+            txn.put(key, value, Check::None)?;
+        }
+        txn.require(self.stored.key.clone(), self.stored.value.clone());
+        Ok(())
+    }
+
+    pub(crate) fn push_job(&mut self, step: JobStep) -> Result<()> {
+        self.head.steps.push((self.head.entries, step.job));
+        self.push(JournalEntry::Job(step))
+    }
+
+    pub(super) fn store_definition(&mut self, txn: &mut Transaction, table: &TableInfo) -> Result<()> {
         let (version, known) = (version_of(table), &mut self.head.definitions);
         if !known.contains(&version) {
             txn.put(definition_key(self.job, version), encode(table)?, Check::None)?;
             known.insert(0, version);
             known.truncate(KNOWN_DEFINITIONS);
         }
-        self.head.note_checks(checks_foreign_keys);
-        let changes = RowChanges {
-            table: version,
-            begins_transaction: !std::mem::replace(&mut self.has_rows, true),
-            checks_foreign_keys,
-            rows,
-        };
-        self.push(txn, JournalEntry::Rows(changes))
+        Ok(())
+    }
+
+    /// Appends rows of `table` that `txn` changes.
+    pub fn push_rows(
+        &mut self,
+        txn: &mut Transaction,
+        table: &TableInfo,
+        mut changes: RowChanges,
+    ) -> Result<()> {
+        self.store_definition(txn, table)?;
+        self.head.note_checks(changes.checks_foreign_keys);
+        changes.begins_transaction = !std::mem::replace(&mut self.has_rows, true);
+        self.push(JournalEntry::Rows(changes))
     }
 
     /// Removes the last entry, which has been reverted.
@@ -330,9 +328,9 @@ impl JournalWrite {
     }
 
     /// Adds the new head to `txn`, and returns it.
-    pub fn finish(self, txn: &mut Transaction) -> Result<JournalHead> {
-        txn.put(self.stored.key.clone(), encode(&self.head)?, Check::None)?;
-        txn.require(self.stored.key, self.stored.value);
+    pub fn finish(mut self, txn: &mut Transaction) -> Result<JournalHead> {
+        self.add_to(txn)?;
+        txn.put(self.stored.key, encode(&self.head)?, Check::None)?;
         Ok(self.head)
     }
 }

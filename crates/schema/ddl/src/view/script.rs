@@ -1,6 +1,6 @@
 //! Presents the progress and the results of script jobs.
 
-use ilmenite_alter::{JobId, Result};
+use ilmenite_alter::{JobId, Result, ScriptRun};
 use ilmenite_store::Timestamp;
 
 use super::ConflictRow;
@@ -8,13 +8,40 @@ use super::comments::{CommentKind, Comments};
 use crate::ddl::Ddl;
 use crate::job::{Job, JobStage, JobState};
 use crate::progress::JobProgress;
-use crate::script::{JobStep, journal_head, journal_steps};
+use crate::script::{JobStep, Journal, journal_head, journal_heads, journal_steps};
 
 impl Ddl {
     /// Returns the jobs that the file of job `id` has submitted and that have not been reversed, oldest first.
     /// The number is the last one's `JournalHead::reversed_statements`.
     pub async fn steps_of(&self, id: JobId) -> Result<(Vec<JobStep>, usize)> {
         journal_steps(&self.worker.store, id).await
+    }
+
+    /// Returns the journals that have conflicts, for reading. With `only`, it is that job's or that of the job it undoes.
+    pub async fn journals_with_conflicts(&self, only: Option<JobId>) -> Result<Vec<Journal>> {
+        let (store, mut journals) = (&self.worker.store, Vec::new());
+        let ids = match only {
+            Some(id) => vec![
+                self.job_details(id)
+                    .await?
+                    .and_then(|job| job.undoes())
+                    .unwrap_or(id),
+            ],
+            None => journal_heads(store).await?,
+        };
+        for id in ids {
+            if journal_head(store, id)
+                .await?
+                .is_some_and(|head| head.value.conflicts > 0)
+            {
+                let run = ScriptRun {
+                    journal: id,
+                    ..ScriptRun::PREVIEW
+                };
+                journals.push(Journal::new(store, run));
+            }
+        }
+        Ok(journals)
     }
 
     /// Returns the progress of a script job that has started, and a description of its position.

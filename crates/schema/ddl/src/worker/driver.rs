@@ -162,7 +162,7 @@ impl Worker {
             JobStage::Backfill => self.watch_backfill(stored, &mut next, term, interrupt).await?,
             JobStage::Verify => self.watch_finish(stored, &mut next, term, interrupt).await?,
             JobStage::Statements | JobStage::RollingBack if job.statement.script().is_some() => {
-                Box::pin(self.run_script(stored, &mut next, term, interrupt)).await?
+                Box::pin(self.run_script(stored, &mut next, (term, live), interrupt)).await?
             }
             JobStage::Postponed => return Ok(DriverControl::End),
             JobStage::Finish => {
@@ -278,6 +278,8 @@ impl Worker {
         }
         if job.is_reorg() {
             self.abandon_pending(&job).await?;
+        }
+        if job.is_reorg() || job.statement.script().is_some() {
             self.release_holds(&job, None).await?;
         }
         if job.state == JobState::Synced

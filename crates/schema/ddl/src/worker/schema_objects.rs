@@ -27,8 +27,16 @@ impl Step<'_> {
         let (mut schemas, mut unlinked) = (Vec::new(), Vec::new());
         for new in adopt.databases {
             if self.names.schema(self.txn, &new.name).await?.is_none() {
-                schemas.push(self.create_schema(new).await?);
+                schemas.push(self.create_schema(new, None).await?);
             }
+        }
+        for (name, files) in adopt.histories {
+            let has_tables = self.names.view().tables(&name.lower).next().is_some();
+            let history = match schemas.iter().find(|new| new.name.lower == name.lower) {
+                Some(new) => new.history_id(),
+                None => self.require_schema(&name).await?.history_id(),
+            };
+            crate::script::restore_history(self.txn, history, files, has_tables).await?;
         }
         for AdoptTable {
             schema,

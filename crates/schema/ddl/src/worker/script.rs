@@ -1,25 +1,32 @@
 //! Submits, drives and cleans up script jobs. See `crate::script` for an overview.
 
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+
 use ilmenite_alter::{
-    DdlError, DdlStatement, JobId, JobRequest, JobWarning, Result, ScriptRun, ScriptSubject, StepRole,
+    DdlError, DdlStatement, JobId, JobRequest, JobWarning, NewDatabase, Result, ScriptRun, ScriptSubject,
+    StepRole,
 };
 use ilmenite_base::ErrorClass;
-use ilmenite_catalog::{OwnerTerm, SchemaState};
+use ilmenite_catalog::file_history::files_at;
+use ilmenite_catalog::{Blocker, Name, OwnerTerm, SchemaId, SchemaInfo, SchemaState};
 use ilmenite_error::code;
-use ilmenite_store::rows::StoredMetadataRow;
+use ilmenite_store::rows::{StoredMetadataRow, encode};
 use ilmenite_store::{Check, Transaction, TxnMode};
+use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::Worker;
 use super::outcome::{StepAction, StepError, StepResult};
 use super::step::Step;
+use super::{RunningJob, Worker};
 use crate::host::ScriptTask;
 use crate::job::{
     Job, JobPlan, JobStage, JobState, JobStore, StageJump, UndoRecord, history_key, source_key,
 };
 use crate::script::{
-    FileState, JobStep, Journal, JournalHead, MAX_LISTED_ROWS, Reversal, create_journal, forget_file,
-    journal_head, journal_heads, record_file, remove_journal, update_file,
+    JobStep, Journal, JournalHead, Reversal, create_journal, forget_file, journal_head, journal_heads,
+    mark_incomplete, remove_journal, restore_history,
 };
 
 impl Step<'_> {
@@ -52,6 +59,45 @@ impl Step<'_> {
         self.job.start_plan(JobPlan::Script);
         Ok(())
     }
+
+    /// Creates a database that gets the files of an earlier one's `history`.
+    pub(super) async fn create_recovered_schema(
+        &mut self,
+        new: NewDatabase,
+        history: SchemaId,
+    ) -> Result<SchemaInfo> {
+        let is_in_use = self
+            .names
+            .view()
+            .schemas()
+            .any(|schema| schema.history_id() == history);
+        let schema = self.create_schema(new, (!is_in_use).then_some(history)).await?;
+        if is_in_use {
+            // A file has recreated the database, and the recovered tables predate some of the files.
+            let mut files = files_at(self.txn.store(), Some(history), self.txn.start_ts()).await?;
+            files.truncate(files.iter().rposition(|file| file.drops_database).unwrap_or(0));
+            restore_history(self.txn, schema.id, files, false).await?;
+        }
+        Ok(schema)
+    }
+
+    /// Returns the id of the history that lists this job's file, if that file belongs to `database`.
+    pub(super) async fn history_of_parent(&self, database: &Name) -> Result<Option<SchemaId>> {
+        let Some(parent) = self.job.parent else {
+            return Ok(None);
+        };
+        let jobs = JobStore::new(self.txn.store().clone());
+        let mut file_job = jobs.job(parent).await?.map(|stored| stored.value);
+        if let Some(undone) = file_job.as_ref().and_then(Job::undoes) {
+            file_job = jobs.history(undone).await?;
+        }
+        let is_own = |job: &Job| {
+            job.statement
+                .file()
+                .is_some_and(|file| file.database.lower == database.lower)
+        };
+        Ok(file_job.filter(is_own).map(|job| job.schema_id))
+    }
 }
 
 impl Worker {
@@ -66,7 +112,7 @@ impl Worker {
         let view = self.catalog.view();
         if let Some(script) = request.statement.script() {
             if let Some(file) = script.file().filter(|_| !script.is_undo)
-                && let Some(earlier) = record_file(txn, &view, job, file).await?
+                && let Some(earlier) = self.list_file(txn, job, file).await?
             {
                 return Ok(Some(earlier));
             }
@@ -86,14 +132,11 @@ impl Worker {
             } else {
                 let reversal = Reversal::new(&view, &job.statement, job.id, job.undo_seconds > 0);
                 write.head.note_checks(request.settings.foreign_key_checks);
-                write.push_job(
-                    txn,
-                    JobStep {
-                        job: job.id,
-                        role,
-                        reversal,
-                    },
-                )?;
+                write.push_job(JobStep {
+                    job: job.id,
+                    role,
+                    reversal,
+                })?;
             }
             write.finish(txn)?;
             job.parent = Some(run.job);
@@ -106,7 +149,7 @@ impl Worker {
         &self,
         stored: &StoredMetadataRow<Job>,
         next: &mut Job,
-        term: &OwnerTerm,
+        (term, live): (&OwnerTerm, &RunningJob),
         interrupt: &CancellationToken,
     ) -> StepResult<StepAction> {
         let (job, host) = (&stored.value, self.host().await?);
@@ -121,7 +164,9 @@ impl Worker {
         let before = journal.take_over(&mut txn).await?;
         self.commit(txn, stored, term).await?;
         let reverts = job.stage == JobStage::RollingBack || job.undoes().is_some();
+        let (blockers, blocked) = watch::channel(Vec::new());
         let task = ScriptTask {
+            blockers,
             job: job.clone(),
             source,
             journal: journal.clone(),
@@ -130,10 +175,12 @@ impl Worker {
         };
         // The statements stop by themselves, because one that is dropped could commit without its metadata locks.
         let _stop = task.stop.clone().drop_guard();
-        let running = self
-            .stop
-            .run_until_cancelled(tokio::spawn(host.run_script(task)))
-            .await;
+        let running = tokio::select! {
+            biased;
+            running = self.stop.run_until_cancelled(tokio::spawn(host.run_script(task))) => running,
+            never = self.follow_blockers(job, blocked, live) => match never {},
+        };
+        live.status.lock().blockers.clear();
         let result = match running
             .filter(|_| !interrupt.is_cancelled())
             .ok_or(StepError::Interrupted)?
@@ -153,10 +200,22 @@ impl Worker {
                 tracing::warn!(job = job.id, %error, "a statement of a job failed; continuing from the checkpoint");
                 return Ok(StepAction::JobOnly);
             }
-            Err(error) if error.class() == ErrorClass::Transient || job.stage != JobStage::RollingBack => {
-                return Err(error.into());
+            Err(error) if error.code() == code::disk_full => {
+                (next.state, next.pause_reason) = (JobState::Pausing, error.to_string());
+                return Ok(StepAction::JobOnly);
             }
-            Err(error) => next.stop_rollback(error),
+            Err(error) if error.class() == ErrorClass::Transient || !reverts => return Err(error.into()),
+            Err(error) => next.stop_reverting(&error, run.journal),
+            Ok(()) if reverts && head.conflicts > 0 => {
+                let (rows, id) = (head.conflicts, run.journal);
+                let message = format!(
+                    "job {id} is incomplete, because later writes conflict with it; rows that are not restored: {rows}. \
+                     information_schema.ddl_conflicts lists them. Give them their old values or the job's, or accept \
+                     them with ADMIN PURGE DDL JOBS {id}"
+                );
+                let code = code::cannot_undo_job;
+                next.stop_reverting(&DdlError::Expression { code, message }, id);
+            }
             Ok(()) if job.stage == JobStage::RollingBack => {
                 next.jump(StageJump::Finish(JobState::RollbackDone))
             }
@@ -166,8 +225,28 @@ impl Worker {
             }
         }
         next.adopt_results(head, reverts);
-        next.skipped_rows = journal.skipped_rows().await?;
         Ok(StepAction::JobOnly)
+    }
+
+    /// Shows the transactions that block a script's statements, and kills them if the job is forced.
+    async fn follow_blockers(
+        &self,
+        job: &Job,
+        mut blocked: watch::Receiver<Vec<Blocker>>,
+        live: &RunningJob,
+    ) -> Infallible {
+        while blocked.wait_for(|blockers| !blockers.is_empty()).await.is_ok() {
+            let show = |blockers: &Vec<Blocker>| {
+                live.status.lock().blockers.clone_from(blockers);
+                blockers.is_empty()
+            };
+            tokio::select! {
+                biased;
+                _ = blocked.wait_for(show) => {}
+                never = self.kill_blockers(job, Instant::now(), live) => match never {},
+            }
+        }
+        std::future::pending().await
     }
 
     /// Updates the history of files, in the transaction that moves a script job to the history.
@@ -176,40 +255,52 @@ impl Worker {
         let head = journal_head(&self.store, job.undoes().unwrap_or(job.id)).await?;
         let head = head.map(|stored| stored.value).unwrap_or_default();
         if let Some(id) = job.undoes() {
-            let has_begun = head.state.entries_to_revert > head.entries;
-            return match self.rows.history(id).await? {
-                Some(undone) if job.state == JobState::Synced => forget_file(txn, &undone).await,
-                Some(undone) if has_begun => update_file(txn, &undone, FileState::Incomplete).await,
-                _ => Ok(()),
+            let Some(mut undone) = self.rows.history(id).await? else {
+                return Ok(());
             };
+            if job.state == JobState::Synced {
+                return forget_file(txn, &undone).await;
+            } else if let Some(undo) = undone.undo.as_mut().filter(|_| head.is_partly_reverted()) {
+                undo.is_incomplete = true;
+                txn.put(history_key(id), encode(&undone)?, Check::None)?;
+                mark_incomplete(txn, &undone).await?;
+            }
+            return Ok(());
         }
-        if job.state != JobState::Synced && head.entries == 0 {
+        let is_incomplete = job.state != JobState::Synced;
+        if is_incomplete && head.is_empty() {
             return forget_file(txn, job).await;
         }
         // The windows of a file's jobs begin while it runs, and its own window must not outlast them.
         let start = job.statement.file().map_or(txn.start_ts(), |_| job.real_start_ts);
-        job.undo = (job.undo_seconds > 0).then(|| UndoRecord::new(Vec::new(), job.undo_seconds, start));
-        match job.state {
-            JobState::Synced => update_file(txn, job, FileState::Applied).await,
-            _ => update_file(txn, job, FileState::Incomplete).await,
+        job.undo = (job.undo_seconds > 0 || is_incomplete).then(|| UndoRecord {
+            is_incomplete,
+            ..UndoRecord::new(Vec::new(), job.undo_seconds, start)
+        });
+        match is_incomplete {
+            true => mark_incomplete(txn, job).await,
+            false => self.mark_applied(txn, job, &head.steps).await,
         }
     }
 
-    /// Deletes the journal of job `id` if the job has ended and can no longer be undone.
-    pub(crate) async fn expire_journal(&self, id: JobId) -> Result<()> {
+    /// Deletes the journals of those jobs that have ended and can no longer be undone.
+    async fn expire(&self, ids: &[JobId]) -> Result<()> {
         // An undo that is submitted after this moment finds the window closed.
-        let now_ms = self.store.timestamp().await?.millis();
-        let is_open = |undo: &UndoRecord| undo.undone_by.is_none() && undo.until_ms > now_ms;
-        let uses_it =
-            |queued: &StoredMetadataRow<Job>| queued.value.id == id || queued.value.undoes() == Some(id);
-        if self.rows.every_job().await?.iter().any(uses_it) {
-            return Ok(());
+        let now = self.store.timestamp().await?;
+        let is_open = |undo: &UndoRecord| undo.undone_by.is_none() && !undo.has_expired(now);
+        let queued = self.rows.every_job().await?;
+        let used = BTreeSet::from_iter(
+            queued
+                .iter()
+                .map(|job| job.value.undoes().unwrap_or(job.value.id)),
+        );
+        for id in ids.iter().filter(|id| !used.contains(id)) {
+            let ended = ilmenite_store::rows::read::<Job>(&self.store, history_key(*id)).await?;
+            if !ended.is_some_and(|job| job.value.undo.as_ref().is_some_and(is_open)) {
+                remove_journal(&self.store, &self.catalog, *id).await?;
+            }
         }
-        let ended = ilmenite_store::rows::read::<Job>(&self.store, history_key(id)).await?;
-        match ended.is_some_and(|job| job.value.undo.as_ref().is_some_and(is_open)) {
-            true => Ok(()),
-            false => remove_journal(&self.store, &self.catalog, id).await,
-        }
+        Ok(())
     }
 
     pub(super) async fn expire_journals(&self) -> Result<()> {
@@ -217,10 +308,8 @@ impl Worker {
             // Only a cluster with an SQL layer has script jobs.
             return Ok(());
         }
-        for id in journal_heads(&self.store).await? {
-            self.expire_journal(id).await?;
-        }
-        Ok(())
+        self.expire(&journal_heads(&self.store).await?).await?;
+        Ok(ilmenite_table::fold_row_moves(&self.catalog).await?)
     }
 
     /// Deletes the journal of a job whose undo window has been ended. A file that was only partly reverted may then
@@ -231,22 +320,27 @@ impl Worker {
             forget_file(&mut txn, job).await?;
             txn.commit(self.catalog.commit_options()?).await?;
         }
-        self.expire_journal(job.id).await
+        self.expire(&[job.id]).await
     }
 }
 
 impl Job {
-    /// Ends a job whose rollback has met `obstacle`. An undo of the job continues that rollback.
-    fn stop_rollback(&mut self, obstacle: DdlError) {
-        let cause = self.error.take().unwrap_or(DdlError::JobCancelled);
-        let message = format!(
-            "{cause}. The rollback has stopped: {obstacle}. ADMIN UNDO DDL JOBS {} continues it",
-            self.id
-        );
-        self.error = Some(DdlError::Expression {
-            code: cause.code(),
-            message,
-        });
+    /// Ends a job whose rollback or undo has met `obstacle`. An undo of the job `journal` continues it.
+    fn stop_reverting(&mut self, obstacle: &DdlError, journal: JobId) {
+        let remedy = format!("ADMIN UNDO DDL JOBS {journal} continues it");
+        let (code, message) = if self.stage == JobStage::RollingBack {
+            let cause = self.error.take().unwrap_or(DdlError::JobCancelled);
+            (
+                cause.code(),
+                format!("{cause}. The rollback has stopped: {obstacle}. {remedy}"),
+            )
+        } else {
+            (
+                obstacle.code(),
+                format!("The undo has stopped: {obstacle}. {remedy}"),
+            )
+        };
+        self.error = Some(DdlError::Expression { code, message });
         self.jump(StageJump::Finish(JobState::Cancelled));
     }
 
@@ -258,13 +352,6 @@ impl Job {
                 message,
             })
         };
-        if head.skipped_rows > 0 {
-            warn(format!(
-                "Rows that were written meanwhile are left as they are: {}. information_schema.ddl_conflicts lists \
-                 up to {MAX_LISTED_ROWS} of them",
-                head.skipped_rows
-            ));
-        }
         for line in head.state.lasting_lines.iter().filter(|_| has_reverted) {
             warn(format!(
                 "The statement in line {line} cannot be undone, and remains in effect"

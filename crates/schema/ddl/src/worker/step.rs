@@ -7,7 +7,7 @@ use ilmenite_alter::schema::{
     rollback_step,
 };
 use ilmenite_alter::{DdlError, DdlStatement, JobWarning, NewDatabase, Result, TableName};
-use ilmenite_catalog::{Meta, Name, SchemaInfo, SchemaState, SchemaVersion, TableId, TableInfo};
+use ilmenite_catalog::{Meta, Name, SchemaId, SchemaInfo, SchemaState, SchemaVersion, TableId, TableInfo};
 use ilmenite_store::cluster_version::ClusterVersion;
 use ilmenite_store::{Timestamp, Transaction};
 
@@ -106,7 +106,8 @@ impl<'a> Step<'a> {
                     charset,
                     collate,
                 };
-                self.job.schema_id = self.create_schema(new).await?.id;
+                let history = self.history_of_parent(&new.name).await?;
+                self.job.schema_id = self.create_schema(new, history).await?.id;
                 self.mark_done(SchemaState::Public);
             }
             DdlStatement::AlterDatabase {
@@ -184,8 +185,13 @@ impl<'a> Step<'a> {
         Ok(())
     }
 
-    pub(super) async fn create_schema(&mut self, new: NewDatabase) -> Result<SchemaInfo> {
+    pub(super) async fn create_schema(
+        &mut self,
+        new: NewDatabase,
+        continued_history: Option<SchemaId>,
+    ) -> Result<SchemaInfo> {
         let info = SchemaInfo {
+            continued_history,
             id: self.names.new_id(self.txn).await?,
             name: new.name,
             charset: new.charset,

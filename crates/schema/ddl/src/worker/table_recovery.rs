@@ -216,12 +216,13 @@ impl Step<'_> {
             self.job.warnings.truncate(warnings);
             return Ok(());
         }
+        let history = old_schema.history_id();
         let new = NewDatabase {
             name: to,
             charset: old_schema.charset,
             collate: old_schema.collate,
         };
-        let schema = self.create_schema(new).await?;
+        let schema = self.create_recovered_schema(new, history).await?;
         (self.job.schema_id, self.job.table_id) = (schema.id, 0);
         if !tables.iter().any(|row| row.value.has_other_objects) {
             self.note_all([

@@ -1,5 +1,7 @@
 //! Finds the child rows that reference a parent row, for the cascades of DML and of replication.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use ilmenite_catalog::{KeyPath, TableInfo};
 use ilmenite_codec::{IndexEncoder, key};
@@ -45,6 +47,26 @@ impl<'w> ChildRowSearch<'w> {
             index: path_codec(child, link.other.path)?,
             columns: referencing_columns(child, &parent.table.foreign_keys.referred_by[at])?,
         })
+    }
+
+    /// Locks the values of parent keys that the transaction has removed without foreign key checks, so that no
+    /// child of theirs can be added. The keys must contain no NULL.
+    pub async fn lock_removed(
+        &self,
+        txn: &mut Transaction,
+        keys: &[Vec<Datum>],
+        wait: Duration,
+    ) -> Result<()> {
+        let mut locks = Vec::with_capacity(keys.len());
+        for values in keys {
+            let mut key = Vec::new();
+            self.encoder.encode_values(values, None, &mut key)?;
+            locks.push(Bytes::from(key));
+        }
+        locks.sort_unstable();
+        locks.dedup();
+        txn.lock(locks, Timestamp::MAX, wait).await?;
+        Ok(())
     }
 
     /// Starts to search for the rows that reference `key`, which must contain no NULL. The search reads at `ts`

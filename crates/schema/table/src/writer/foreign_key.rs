@@ -300,7 +300,7 @@ impl TableWriter {
 }
 
 /// Takes shared locks on parent keys, and returns their values.
-async fn lock_parents(
+pub(super) async fn lock_parents(
     txn: &Transaction,
     keys: &[Bytes],
     options: WriteOptions<'_>,

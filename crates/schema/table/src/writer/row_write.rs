@@ -10,6 +10,7 @@ use super::{IndexWriter, TableWriter};
 use crate::batch::{BatchEntry, EncodedRowBatch, MultiValuedEntryPair};
 use crate::change::{OldRow, RowChange, RowId, RowOutcome};
 use crate::error::Result;
+use crate::row_moves::note_moved_row;
 use crate::unique_key_notes::append_note;
 
 /// The state needed to check and write one row change.
@@ -134,6 +135,9 @@ impl RowChangeWriter<'_> {
         let (old_record, new_record) = (&self.entries[0], &self.entries[1]);
         if old_record.present && !self.encoded.same_key(old_record, new_record) {
             txn.delete(self.encoded.key_bytes(old_record), commit_check(txn, false))?;
+            if new_record.present {
+                note_moved_row(txn, &self.writer.table)?;
+            }
         }
         if new_record.present {
             let fresh = !self.encoded.same_key(old_record, new_record);

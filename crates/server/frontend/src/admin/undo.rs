@@ -5,13 +5,13 @@ use std::cmp::Reverse;
 use ilmenite_alter::{DdlError, DdlStatement, JobId, JobRequest, ScriptRun};
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_infoschema::{check_job_control, check_statement_privileges};
+use ilmenite_script::{reversal_requests, source_of};
 use ilmenite_session::SessionContext;
 use ilmenite_session::table_locks::renames_of;
 
 use crate::schema_change::{
     PreviewRow, Previewer, broken_objects, job_settings, submit, wait_for_end, warn_of_breakage,
 };
-use crate::script_job::{reversal_requests, source_of};
 
 /// Undoes the jobs, and returns their outcomes in the order of `ids`. The newest job is undone first, because
 /// it may depend on the others. For the same reason, a failure leaves the older jobs alone.
@@ -95,7 +95,7 @@ pub(crate) async fn preview_undo(ctx: &mut SessionContext, ids: &[JobId]) -> Res
             .await?;
         check_statement_privileges(ctx, &statement)?;
         if statement.script().is_some() {
-            let info = "changed rows get their old values, unless they have been written since";
+            let info = "each column that still has the job's value gets its old one; later writes are kept";
             rows.push(PreviewRow::new("restore rows", "online", info));
             rows.extend(preview_steps(ctx, &mut previewer, id).await?);
             continue;
@@ -126,7 +126,7 @@ async fn preview_steps(
             .ok_or(DdlError::JobNotFound { id: step.job })?;
         let Some(requests) = reversal_requests(
             ctx,
-            ScriptRun::PREVIEW,
+            (ScriptRun::PREVIEW, job_settings(ctx)?),
             step,
             &job,
             &previewer.simulation.schema(),

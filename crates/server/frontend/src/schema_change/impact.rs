@@ -22,6 +22,16 @@ pub(crate) struct ImpactFinder {
 }
 
 impl ImpactFinder {
+    /// Describes the recorded statements against which the changes were checked, if they were.
+    pub(crate) fn coverage(&self) -> Option<String> {
+        let recorded = self.recorded.as_ref()?;
+        let age = span(ilmenite_base::clock::wall_ms().saturating_sub(recorded.since_ms?) as f64 / 1e3);
+        Some(format!(
+            "Recorded statements that were checked: {}, from the last {age}",
+            recorded.statements.len()
+        ))
+    }
+
     /// Returns the rows for the change from `before` to `after`. Changed plans are listed if `lists_plans` is set.
     pub(super) async fn rows(
         &mut self,
@@ -125,7 +135,7 @@ impl ImpactFinder {
 /// Collects the recorded statements, and reports those that are unavailable.
 async fn collect(ctx: &mut SessionContext, rows: &mut Vec<PreviewRow>) -> Result<RecordedStatements> {
     let recorded = RecordedStatements::collect(ctx).await?;
-    if recorded.is_disabled {
+    if recorded.since_ms.is_none() {
         let message = "No recorded statements were checked, because tidb_enable_stmt_summary is OFF";
         ctx.warnings
             .push(WarningLevel::Note, code::unknown, message.to_owned());

@@ -66,6 +66,9 @@ pub(crate) struct PreviewRow {
     pub definitions: Vec<DefinitionChange>,
     #[serde(skip)]
     pub finding: Option<FindingKind>,
+    /// The subcommand to which the finding applies, if it depends on whether a job runs the file.
+    #[serde(skip)]
+    pub command: Option<&'static str>,
     #[serde(skip)]
     pub broken: Option<BrokenObject>,
 }

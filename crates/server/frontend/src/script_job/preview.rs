@@ -1,55 +1,95 @@
-//! Explains a backfill.
+//! Explains how a job runs DML.
 
-use ilmenite_catalog::{ReferentialAction, TableInfo};
+use ilmenite_catalog::TableInfo;
 use ilmenite_error::Result;
 use ilmenite_parser::{Batch, sql};
+use ilmenite_script::{BackfillKind, BackfillPlan, DmlMode};
 use ilmenite_session::SessionContext;
-use ilmenite_table::referenced_columns;
 
-use super::backfill_plan::BackfillPlan;
-use crate::schema_change::{FindingKind, PreviewRow, job_settings};
+use super::submit::file_batch_rows;
+use crate::schema_change::{PreviewRow, job_settings};
 
-/// Returns a finding if assigning these columns cascades to other rows. An undo could restore neither the parent nor
-/// its children first.
-pub(crate) fn rekeying_cascade(table: &TableInfo, assigned: &[usize]) -> Option<PreviewRow> {
-    let cascading = table
-        .foreign_keys
-        .referred_by
-        .iter()
-        .filter(|key| key.on_update == ReferentialAction::Cascade);
-    let column = cascading
-        .flat_map(|key| referenced_columns(table, key))
-        .find(|at| assigned.contains(at))?;
-    let info = format!(
-        "changes of {} cascade to other rows; an undo leaves the rows with children as they are, and lists them",
-        table.columns[column].name
-    );
-    Some(PreviewRow::new("undo", "is incomplete", info).found(FindingKind::Irreversible))
+/// The approximate time in which a job writes a row or one of its index entries.
+const WRITE_SECONDS: f64 = 7e-6;
+
+fn name_of(statement: &sql::Statement) -> &'static str {
+    match statement {
+        sql::Statement::Insert(_) => "insert",
+        sql::Statement::Delete(_) => "delete",
+        _ => "update",
+    }
+}
+
+fn with_estimates(row: PreviewRow, rows: f64, table: &TableInfo) -> PreviewRow {
+    PreviewRow {
+        rows: Some(rows as u64),
+        seconds: Some(rows * WRITE_SECONDS * (2 + table.indexes.len()) as f64),
+        ..row
+    }
+}
+
+fn batches(
+    statement: &sql::Statement,
+    plan: &BackfillPlan,
+    (how, max_rows): (&'static str, u32),
+) -> PreviewRow {
+    let access = match plan.kind {
+        BackfillKind::Ranges => "the rows are read in key order, and changed",
+        BackfillKind::Indexed => "the rows are selected by their keys, and then changed",
+        BackfillKind::Joined => "joins and subqueries are evaluated once, and the rows are then changed",
+        BackfillKind::Insert => "the query runs once, and its rows are then inserted",
+    };
+    let info = format!("{access} in transactions of at most {max_rows} rows; reads and writes continue");
+    with_estimates(
+        PreviewRow::new(format!("batch {}", name_of(statement)), how, info),
+        plan.rows,
+        &plan.table,
+    )
+}
+
+fn undo_row(ctx: &SessionContext, condition: &str) -> Result<PreviewRow> {
+    Ok(match job_settings(ctx)?.undo_seconds / 3600 {
+        0 => PreviewRow::new("undo", "is final", "ilmenite_ddl_undo_hours is 0"),
+        hours => {
+            let info = format!(
+                "{condition}by ADMIN UNDO DDL JOBS, for {hours} h, with the rows that triggers and cascades change"
+            );
+            PreviewRow::new("undo", "can be undone", info)
+        }
+    })
 }
 
 pub(crate) async fn preview_backfill(ctx: &mut SessionContext, batch: &Batch) -> Result<Vec<PreviewRow>> {
     let plan = BackfillPlan::for_batch(ctx, batch).await?;
-    let change = match batch.statement {
-        sql::Statement::Delete(_) => "batch delete",
-        _ => "batch update",
-    };
-    let info = format!(
-        "the rows are read in key order, in transactions of at most {} rows; reads and writes continue",
-        batch.rows
-    );
-    let mut rows = vec![PreviewRow {
-        rows: Some(plan.rows as u64),
-        ..PreviewRow::new(change, "online", info)
-    }];
-    rows.push(match job_settings(ctx)?.undo_seconds / 3600 {
-        0 => PreviewRow::new("undo", "is final", "ilmenite_ddl_undo_hours is 0"),
-        hours => {
-            let info = format!(
-                "by ADMIN UNDO DDL JOBS, for {hours} h, with the rows that triggers and cascades change"
-            );
-            PreviewRow::new("undo", "can be undone", info)
+    Ok(vec![
+        batches(&batch.statement, &plan, ("online", batch.rows)),
+        undo_row(ctx, "")?,
+    ])
+}
+
+/// Returns how a file's job runs a statement that writes to `table`.
+pub(crate) async fn preview_dml(
+    ctx: &mut SessionContext,
+    statement: &sql::Statement,
+    table: &TableInfo,
+    has_parameters: bool,
+) -> Result<Vec<PreviewRow>> {
+    let row = match DmlMode::of(ctx, statement, has_parameters).await? {
+        DmlMode::Batches(plan) => batches(statement, &plan, ("in batches", file_batch_rows(ctx)?)),
+        DmlMode::Transaction { rows, obstacle } => {
+            let info = match obstacle {
+                Some(reason) => {
+                    format!("it holds its locks until it ends; it cannot run in batches, because {reason}")
+                }
+                None => "it is only planned, so errors that depend on the rows are not found".into(),
+            };
+            let row = PreviewRow::new(name_of(statement), "one transaction", info);
+            if rows > 0.0 {
+                with_estimates(row, rows, table)
+            } else {
+                row
+            }
         }
-    });
-    rows.extend(rekeying_cascade(&plan.table, &plan.assigned));
-    Ok(rows)
+    };
+    Ok(vec![row, undo_row(ctx, "if `ilmenite apply` runs it: ")?])
 }

@@ -1,63 +1,39 @@
 //! Submits backfills and migration files.
 
-use bytes::Bytes;
 use ilmenite_alter::{DdlStatement, JobId, JobRequest, MigrationFile, Script, ScriptSubject, TableName};
-use ilmenite_base::ErrorClass;
 use ilmenite_catalog::Name;
-use ilmenite_error::{Error, Result};
+use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_formats::decode_script;
 use ilmenite_parser::sql::{self, Expr};
-use ilmenite_parser::{Batch, ParsedStatement};
+use ilmenite_parser::{Batch, FileAction, ParsedStatement};
 use ilmenite_plan::Privilege;
+use ilmenite_script::{BackfillKind, BackfillPlan, refused, source_of};
 use ilmenite_session::SessionContext;
-use ilmenite_session::journal::SavedSession;
 use ilmenite_session::rowset::{RowSet, int_column, text_column};
 use ilmenite_session::statement::evaluate;
 use ilmenite_types::Datum;
 use ilmenite_vars::Scope;
 use sha2::{Digest, Sha256};
 
-use super::backfill_plan::BackfillPlan;
 use crate::schema_change::{job_settings, submit, wait_for_end};
 
-/// The limit of a job's text together with its session's variables, which one row of the store must hold.
-const MAX_SOURCE_BYTES: usize = 4 << 20;
 const MAX_NAME_CHARS: usize = 255;
 /// The size of a file's batches, unless the user has set `tidb_ddl_reorg_batch_size`.
 const FILE_BATCH_ROWS: u32 = 2000;
 
-pub(super) fn refused(message: impl Into<String>) -> Error {
-    Error::other(ErrorClass::User, message)
-}
-
-/// Returns a job's `Script::source`: the session as a line of JSON, and then the text.
-pub(crate) fn source_of(ctx: &SessionContext, text: &[u8]) -> Result<Bytes> {
-    let session =
-        serde_json::to_vec(&SavedSession::new(ctx)?).map_err(|error| Error::bug(error.to_string()))?;
-    let source = [&session[..], b"\n", text].concat();
-    if source.len() > MAX_SOURCE_BYTES {
-        return Err(refused(format!(
-            "a job's SQL text and session variables may have {MAX_SOURCE_BYTES} bytes, but have {}; split the file",
-            source.len()
-        )));
+pub(super) fn file_batch_rows(ctx: &SessionContext) -> Result<u32> {
+    match ctx
+        .vars
+        .is_assigned(&ctx.engine.globals, "tidb_ddl_reorg_batch_size")
+    {
+        true => Ok(job_settings(ctx)?.batch_size),
+        false => Ok(FILE_BATCH_ROWS),
     }
-    Ok(source.into())
-}
-
-pub(super) fn parse_source(source: &Bytes) -> Result<(SavedSession, Bytes)> {
-    let line_end = source.iter().position(|byte| *byte == b'\n');
-    let parsed = line_end.and_then(|end| {
-        Some((
-            serde_json::from_slice(&source[..end]).ok()?,
-            source.slice(end + 1..),
-        ))
-    });
-    parsed.ok_or_else(|| Error::other(ErrorClass::Permanent, "the stored text of a job is damaged"))
 }
 
 /// Returns a statement's text as the client has sent it.
-pub(super) fn exact_text(parsed: &ParsedStatement) -> Result<&[u8]> {
+fn exact_text(parsed: &ParsedStatement) -> Result<&[u8]> {
     match &parsed.as_sent {
         Some(sent) => Ok(sent),
         None if parsed.text.contains(char::REPLACEMENT_CHARACTER) && parsed.text.len() > 64 << 10 => Err(
@@ -107,6 +83,7 @@ pub(crate) async fn run_batch(
     let subject = ScriptSubject::Backfill {
         table: TableName::new(&*plan.database, &plan.table.name.original),
         deletes: matches!(batch.statement, sql::Statement::Delete(_)),
+        inserts: plan.kind == BackfillKind::Insert,
     };
     let mut request = request(ctx, subject, parsed.text.to_string(), exact_text(parsed)?)?;
     request.settings.batch_size = batch.rows;
@@ -137,38 +114,67 @@ fn checksum(text: &[u8]) -> String {
     hex::encode(hash.finalize())
 }
 
-/// Runs ADMIN CHECK FILE, or with `applies` ADMIN APPLY FILE. Both return the file's state and its job.
-pub(crate) async fn apply_file(
-    ctx: &mut SessionContext,
-    applies: bool,
-    [name, text]: [&Expr; 2],
-    after: Option<JobId>,
-) -> Result<RowSet> {
-    let database = ctx.database.clone().unwrap_or_default();
+/// Returns the current database and the name of one of its files, if the user may change its history.
+async fn file_name(ctx: &mut SessionContext, name: &Expr) -> Result<(Name, String)> {
+    let (database, params) = (ctx.database.clone().unwrap_or_default(), ctx.bound_params.clone());
     ctx.check(Privilege::Alter, &database, "")?;
-    let params = ctx.bound_params.clone();
-    let (Datum::Bytes(name), Datum::Bytes(text)) = (
-        evaluate(ctx, name, &params).await?,
-        evaluate(ctx, text, &params).await?,
-    ) else {
-        return Err(Error::wrong_arguments("ADMIN APPLY FILE"));
+    let name = match evaluate(ctx, name, &params).await? {
+        Datum::Bytes(name) => String::from_utf8(name.to_vec()).ok(),
+        _ => None,
     };
-    let name = String::from_utf8(name.to_vec()).ok();
     let name = name.filter(|name| (1..=MAX_NAME_CHARS).contains(&name.chars().count()));
     let name = name.ok_or_else(|| {
         refused(format!(
             "a file's name must be text of 1 to {MAX_NAME_CHARS} characters"
         ))
     })?;
+    Ok((Name::new(database), name))
+}
+
+/// Runs ADMIN FORGET FILE.
+pub(crate) async fn forget_file(ctx: &mut SessionContext, name: &Expr) -> Result<StatementOutcome> {
+    let (database, name) = file_name(ctx, name).await?;
+    check_may_submit(ctx, "ADMIN FORGET FILE")?;
+    let was_listed = ctx.engine.ddl.forget_file(&database, &name).await?;
+    if !was_listed {
+        ctx.warnings.push(
+            WarningLevel::Warning,
+            code::unknown,
+            format!("The history has no file {name}"),
+        );
+    }
+    Ok(StatementOutcome {
+        affected: was_listed.into(),
+        ..StatementOutcome::default()
+    })
+}
+
+/// Runs ADMIN APPLY FILE, ADMIN CHECK FILE or ADMIN RECORD FILE. Each returns the file's state and its job.
+pub(crate) async fn file_statement(
+    ctx: &mut SessionContext,
+    action: FileAction,
+    [name, text]: [&Expr; 2],
+    after: Option<JobId>,
+) -> Result<RowSet> {
+    let ((database, name), params) = (file_name(ctx, name).await?, ctx.bound_params.clone());
+    let Datum::Bytes(text) = evaluate(ctx, text, &params).await? else {
+        return Err(Error::wrong_arguments("ADMIN APPLY FILE"));
+    };
     let text = decode_script(&text).map_err(|error| refused(error.0))?;
     let file = MigrationFile {
-        database: Name::new(database),
+        database,
         checksum: checksum(&text),
         name,
         after,
     };
     let mut job = None;
-    if applies {
+    if action == FileAction::Record {
+        check_may_submit(ctx, "ADMIN RECORD FILE")?;
+        ctx.engine
+            .ddl
+            .record_file(&file, &job_settings(ctx)?.submitted_by)
+            .await?;
+    } else if action == FileAction::Apply {
         check_may_submit(ctx, "ADMIN APPLY FILE")?;
         let query = format!("ADMIN APPLY FILE '{}'", file.name.replace('\'', "''"));
         let mut request = request(ctx, ScriptSubject::File(file.clone()), query, &text)?;
@@ -177,24 +183,20 @@ pub(crate) async fn apply_file(
                 "a file cannot be rolled back while ilmenite_ddl_undo_hours is 0; set it to 1 or more",
             ));
         }
-        if !ctx
-            .vars
-            .is_assigned(&ctx.engine.globals, "tidb_ddl_reorg_batch_size")
-        {
-            request.settings.batch_size = FILE_BATCH_ROWS;
-        }
+        request.settings.batch_size = file_batch_rows(ctx)?;
         job = Some(submit(ctx, request).await?);
     }
     let (state, job) = match ctx.engine.ddl.applied_file(&file).await? {
         Some(known) if known.checksum != file.checksum => ("edited", Some(known.job)),
         Some(known) if job.is_none_or(|job| job == known.job) => (known.state.as_str(), Some(known.job)),
         // The new job has already failed, which a wait for it reports.
-        _ if applies => ("running", job),
+        _ if action == FileAction::Apply => ("running", job),
         _ => ("pending", None),
     };
     let mut answer = RowSet::new(vec![int_column("JOB_ID"), text_column("STATE", 16)]);
-    answer
-        .rows
-        .push(vec![job.map_or(Datum::Null, Datum::Int), Datum::text(state)]);
+    answer.rows.push(vec![
+        job.filter(|job| *job != 0).map_or(Datum::Null, Datum::Int),
+        Datum::text(state),
+    ]);
     Ok(answer)
 }

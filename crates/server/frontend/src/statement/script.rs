@@ -1,10 +1,9 @@
 //! Implements `EXPLAIN FOR SCRIPT`, which previews the statements of SQL scripts in order and changes nothing.
 //!
-//! 1. `reader` splits a script into statements, in the `sql_mode` that the script has set so far.
+//! 1. `StatementReader` splits a script into statements, in the `sql_mode` that the script has set so far.
 //! 2. `simulator` applies each statement to a copy of the session and of the schema.
 //! 3. The objects that a statement breaks are checked again at the end, because a later one may repair them.
 
-pub(crate) mod reader;
 mod simple_dml;
 mod simulator;
 
@@ -20,6 +19,7 @@ use ilmenite_infoschema::show::object_definitions;
 use ilmenite_parser::ExplainFormat;
 use ilmenite_parser::sql::Expr;
 use ilmenite_plan::ResultColumn;
+use ilmenite_script::StatementReader;
 use ilmenite_session::SessionContext;
 use ilmenite_session::rowset::int_column;
 use ilmenite_session::simulation::changed_tables;
@@ -29,7 +29,6 @@ use serde_json::{Value, json};
 
 use super::explain::{changes_shown, text_column};
 use crate::schema_change::{FindingKind, PreviewRow};
-use reader::StatementReader;
 use simulator::ScriptSimulator;
 
 /// The number of copies of a report that are in memory while the result is built.
@@ -51,7 +50,7 @@ struct StatementReport {
 
 impl StatementReport {
     fn to_json(&self) -> Value {
-        let findings = self.plan.iter().filter_map(|row| Some(json!({"kind": row.finding?, "message": format!("{}: {}", row.change, row.info.trim_start_matches("warning: "))})));
+        let findings = self.plan.iter().filter_map(|row| Some(json!({"kind": row.finding?, "command": row.command, "message": format!("{}: {}", row.change, row.info.trim_start_matches("warning: "))})));
         json!({
             "script": self.script,
             "line": self.line,
@@ -80,6 +79,7 @@ pub(super) async fn explain_script(
         };
         let text = decode_script(&text).map_err(|error| Error::other(ErrorClass::User, error.0))?;
         let mut reader = StatementReader::new(&text);
+        simulator.begin_file(ctx);
         while let Some(statement) = reader.next(&simulator.ctx) {
             tokio::task::yield_now().await;
             let before = simulator.ctx.schema();
@@ -97,6 +97,14 @@ pub(super) async fn explain_script(
                 Err(error) if has_problems => (validated, Some(error)),
                 // An unavailable store says nothing about the statement.
                 Err(error) if error.class() == ErrorClass::Transient => return Err(error),
+                Err(error) if simulator.may_lack_objects && error.code != ilmenite_error::code::syntax => {
+                    let info = format!(
+                        "it fails unless an earlier unchecked statement prevents this: {}",
+                        error.message
+                    );
+                    let row = PreviewRow::new(format!("error {}", error.code), "not run", info);
+                    (vec![row.found(FindingKind::Unchecked)], None)
+                }
                 Err(error) => (vec![invalid_row(&error)], Some(error)),
             };
             let warnings = simulator.ctx.warnings.kept().iter();
@@ -132,7 +140,9 @@ pub(super) async fn explain_script(
         return as_table(reports);
     }
     let statements = Vec::from_iter(reports.iter().map(StatementReport::to_json));
-    let report = json!({"statements": statements, "schema": final_schema(ctx, &first, &last)});
+    let recorded = simulator.previewer.impact.coverage();
+    let report =
+        json!({"statements": statements, "schema": final_schema(ctx, &first, &last), "recorded": recorded});
     Ok((
         vec![text_column("EXPLAIN")],
         vec![vec![Datum::text(report.to_string())]],

@@ -127,6 +127,7 @@ async fn of_new_table(
             databases: Vec::new(),
             tables: vec![table],
             programs: Vec::new(),
+            histories: Vec::new(),
         }))))
     };
     let row = match create.select {

@@ -182,6 +182,7 @@ async fn publish(ctx: &mut SessionContext, database: &str) -> Result<()> {
         databases: Vec::new(),
         tables: vec![filled],
         programs: Vec::new(),
+        histories: Vec::new(),
     }));
     ctx.table_locks.check_ddl(&statement)?;
     submit_and_wait(ctx, statement).await?;

@@ -10,6 +10,7 @@ use ilmenite_store::{Timestamp, TxnMode};
 use ilmenite_table::take_snapshot;
 
 use super::{AttemptContext, AttemptResult};
+use crate::backfill::{BatchInput, select};
 use crate::dml::context::DmlContext;
 use crate::dml::returning::ReturnedRows;
 use crate::dml::visibility::{observes_writes, scans_of};
@@ -18,7 +19,7 @@ use crate::dml::{delete, insert_source, update};
 use crate::env::StatementEnv;
 use crate::query;
 use crate::read_tracking::ReadTracker;
-use crate::runtime::{SubqueryRows, SubqueryRunner};
+use crate::runtime::{Runtime, SubqueryRows, SubqueryRunner};
 use crate::shared_transaction::TxnHandle;
 use crate::statement_locks::{LockRules, StatementLocks};
 
@@ -46,7 +47,10 @@ pub fn attempt<'a>(
         let (reads, locks, is_pessimistic) = {
             let mut txn = transaction.lock()?;
             txn.begin_attempt();
-            let rules = LockRules::of(planned, &txn, newest.is_repeatable);
+            let mut rules = LockRules::of(planned, &txn, newest.is_repeatable);
+            if env.batch_snapshot().is_some() {
+                rules = rules.for_backfill();
+            }
             (
                 ReadTracker::new(&txn, rules, newest.as_of),
                 StatementLocks::new(&txn, rules, newest.as_of),
@@ -68,7 +72,10 @@ pub fn attempt<'a>(
                 "shared row locks on this version of TiKV (FOR SHARE takes exclusive locks)",
             ));
         }
-        let runner = SubqueryRunner::new(planned.subqueries(), rows);
+        let runner = match env.batch.filter(|batch| batch.snapshot.is_some()) {
+            Some(batch) => SubqueryRunner::sharing(planned.subqueries(), rows, &batch.shared.lock()),
+            None => SubqueryRunner::new(planned.subqueries(), rows),
+        };
         let work = AttemptContext {
             runner: &runner,
             reads: reads.as_ref(),
@@ -104,6 +111,14 @@ impl AttemptContext<'_> {
         transaction: &mut TxnHandle<'_>,
     ) -> Result<AttemptResult> {
         use PlannedStatementKind as Kind;
+        if let Some(BatchInput::Selection(items)) = self.write.env.batch.map(|batch| &batch.input) {
+            let rt = Runtime {
+                locks: None,
+                ..self.reading_committed()
+            };
+            Box::pin(select(planned, &rt, items)).await?;
+            return Ok(AttemptResult::Delete(0));
+        }
         let cx = &mut DmlContext::new(self, transaction, observes_writes(planned));
         cx.returned = planned
             .returning()

@@ -83,6 +83,17 @@ impl<'a> Input<'a> {
         })
     }
 
+    /// Returns the rows of an INSERT's query, or those that a backfill has selected from it.
+    pub(super) fn of_insert(cx: &DmlContext<'a>, rows: &'a Node, mode: InputMode) -> Result<Self> {
+        match cx.env().batch.and_then(|batch| batch.rows_to_insert()) {
+            Some(executor) => Ok(Input {
+                executor,
+                committed: None,
+            }),
+            None => Input::new(cx, rows, mode),
+        }
+    }
+
     /// See `Executor::next`.
     pub(super) async fn next(&mut self, cx: &DmlContext<'_>, out: &mut Vec<Row>) -> Result<bool> {
         match &self.committed {

@@ -158,7 +158,7 @@ impl<'a> RowBuilder<'a> {
         };
         let id_column = self.inserter.target.table.auto_increment;
         let id_position = plan.columns.iter().position(|column| Some(*column) == id_column);
-        let (mut input, mut rows) = (Input::new(cx, &query.root, mode)?, Vec::new());
+        let (mut input, mut rows) = (Input::of_insert(cx, &query.root, mode)?, Vec::new());
         while input.next(cx, &mut rows).await? {
             cx.env().statement.detach_retained(&mut rows);
             self.inserter

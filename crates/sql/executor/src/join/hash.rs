@@ -1,6 +1,8 @@
 //! Hash join and nested-loop join. The right side is materialized, in a hash table if the join has equality
 //! keys, and the left rows probe it.
 
+use std::sync::Arc;
+
 use ahash::AHashMap;
 use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::{Error, Result};
@@ -52,7 +54,7 @@ impl<'p> JoinKeyEncoder<'p> {
 
 /// The hash table of the right side or of one of its partitions. In a nested-loop join, all rows have the
 /// same empty key.
-pub(super) struct JoinHashTable {
+pub(crate) struct JoinHashTable {
     rows: Vec<Row>,
     of_key: AHashMap<Vec<u8>, Vec<u32>>,
     memory: MemoryGuard,
@@ -163,7 +165,7 @@ pub(super) struct HashJoin<'p> {
 }
 
 enum HashBuildSide {
-    Kept(JoinHashTable),
+    Kept(Arc<JoinHashTable>),
     /// The join result, if the right side did not fit in memory and both sides were joined on disk.
     Joined(PartitionMerger),
 }
@@ -180,6 +182,29 @@ impl<'p> HashJoin<'p> {
             batch: Vec::new().into_iter(),
             current: None,
         })
+    }
+
+    /// Reads the right side, unless an earlier batch of a backfill has built its hash table.
+    async fn right_side(&mut self, rt: &Runtime<'_>) -> Result<HashBuildSide> {
+        // Only the join that finds the rows to change is sure not to depend on an outer row.
+        let is_shared = || rt.locks_within(&self.join.left) && !rt.locks_within(&self.join.right);
+        let Some(batch) = rt
+            .env
+            .batch
+            .filter(|batch| batch.snapshot.is_some() && is_shared())
+        else {
+            return self.read_right(rt).await;
+        };
+        let (shared, address) = (batch.shared.lock().clone(), std::ptr::from_ref(self.join).addr());
+        let known = shared.joins.lock().get(&address).cloned();
+        let side = match known {
+            Some(table) => HashBuildSide::Kept(table),
+            None => self.read_right(rt).await?,
+        };
+        if let HashBuildSide::Kept(table) = &side {
+            shared.joins.lock().insert(address, table.clone());
+        }
+        Ok(side)
     }
 
     async fn read_right(&mut self, rt: &Runtime<'_>) -> Result<HashBuildSide> {
@@ -215,7 +240,7 @@ impl<'p> HashJoin<'p> {
             }
         }
         let Some(mut sides) = sides else {
-            return Ok(HashBuildSide::Kept(kept));
+            return Ok(HashBuildSide::Kept(kept.into()));
         };
         let mut number = 0;
         let mut batch: Vec<Row> = self.batch.by_ref().collect();
@@ -250,7 +275,7 @@ impl Executor for HashJoin<'_> {
                 }
                 self.batch = std::mem::take(out).into_iter();
             }
-            self.right = Some(self.read_right(rt).await?);
+            self.right = Some(self.right_side(rt).await?);
         }
         let kept = match &mut self.right {
             Some(HashBuildSide::Kept(kept)) => kept,

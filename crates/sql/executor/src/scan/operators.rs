@@ -45,7 +45,11 @@ impl Executor for TableExecutor<'_> {
             if self.pushed.is_none() {
                 let ranges = self.access.ranges_for(&[], rt).await?;
                 self.access.candidates = IntersectedRowKeys::of(self.scan, rt).await?.map(Box::new);
-                self.position = Some(TableScanCursor::new(&self.access, ranges, None));
+                let position = self
+                    .position
+                    .insert(TableScanCursor::new(&self.access, ranges, None));
+                position.points |=
+                    self.scan.raw_slot.is_some() && rt.env.batch.is_some_and(|batch| batch.lists_rows());
             }
         }
         match (&mut self.position, &mut self.pushed) {

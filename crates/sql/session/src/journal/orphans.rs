@@ -5,21 +5,20 @@
 
 use bytes::Bytes;
 use ilmenite_catalog::{SchemaView, TableRef};
-use ilmenite_ddl::RowImages;
 use ilmenite_error::{Error, Result};
-use ilmenite_store::{StoreRef, Transaction, TxnMode};
+use ilmenite_store::{KeyChange, StoreRef, Transaction, TxnMode};
 use ilmenite_table::{ChildRowSearch, TableWriter, referenced_columns};
 use ilmenite_types::Datum;
 
-use super::row_images::{decode, decoder_of};
+use super::row_images::{decode_image, decoder_of};
 
 /// Removes the uncommitted rows of `parent` that have stored children from `rows`, and returns them.
 pub(super) async fn take_adopting_rows(
     store: &StoreRef,
     view: &SchemaView,
     parent: &TableRef,
-    rows: &mut Vec<RowImages>,
-) -> Result<Vec<RowImages>> {
+    rows: &mut Vec<KeyChange>,
+) -> Result<Vec<KeyChange>> {
     let (writer, decoder) = (TableWriter::new(parent.clone())?, decoder_of(parent)?);
     let (stored, mut adopting) = (Transaction::begin(store, TxnMode::Optimistic).await?, Vec::new());
     for (at, reference) in parent.foreign_keys.referred_by.iter().enumerate() {
@@ -27,7 +26,7 @@ pub(super) async fn take_adopting_rows(
         let search = ChildRowSearch::new(&writer, at, child.ok_or_else(Error::schema_changed)?)?;
         for row in std::mem::take(rows) {
             let key_of = |image: &Bytes| -> Result<Vec<Datum>> {
-                let values = decode(&decoder, &row.key, image)?;
+                let values = decode_image(&decoder, &row.key, image)?;
                 Ok(referenced_columns(parent, reference)
                     .map(|at| values[at].clone())
                     .collect())

@@ -8,7 +8,7 @@ use ilmenite_error::Result;
 use ilmenite_table::{handle_layout, row_column};
 use ilmenite_types::Datum;
 
-pub(super) fn decoder_of(table: &TableInfo) -> Result<RowDecoder> {
+pub fn decoder_of(table: &TableInfo) -> Result<RowDecoder> {
     let columns = table
         .columns
         .iter()
@@ -17,7 +17,7 @@ pub(super) fn decoder_of(table: &TableInfo) -> Result<RowDecoder> {
     Ok(RowDecoder::new(&columns, &handle_layout(table)?)?)
 }
 
-pub(super) fn decode(decoder: &RowDecoder, key: &[u8], row: &Bytes) -> Result<Vec<Datum>> {
+pub fn decode_image(decoder: &RowDecoder, key: &[u8], row: &Bytes) -> Result<Vec<Datum>> {
     let mut values = Vec::new();
     decoder.decode(row, decode_record_handle(key)?, None, &mut values)?;
     Ok(values)

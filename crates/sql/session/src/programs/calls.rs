@@ -17,7 +17,6 @@ use ilmenite_executor::{
 };
 use ilmenite_expr::{EvalContext, FunctionFuture, StoredFunctionCall, StoredFunctions};
 use ilmenite_plan::VirtualTable;
-use ilmenite_store::KeyRange;
 use ilmenite_types::{Collation, Datum};
 use parking_lot::Mutex;
 use tokio::sync::oneshot::{self, Sender};
@@ -42,7 +41,7 @@ pub(crate) struct ProgramCalls {
     engine: Arc<NodeServices>,
     statement: Arc<StatementContext>,
     settings: Settings,
-    batch_keys: Option<KeyRange>,
+    batch: Option<Arc<ilmenite_executor::BackfillBatch>>,
     pins: SharedPins,
     transaction: Arc<SharedTransaction>,
     /// The tables that the statement reads or writes.
@@ -61,7 +60,7 @@ impl ProgramCalls {
             engine: ctx.engine.clone(),
             statement: ctx.statement.clone(),
             settings: ctx.statement_env().settings,
-            batch_keys: ctx.txn.batch_keys().cloned(),
+            batch: ctx.txn.batch().cloned(),
             pins: ctx.txn.shared_pins(),
             transaction,
             tables,
@@ -79,7 +78,7 @@ impl ProgramCalls {
             spill_dir: &self.engine.spill_dir,
             statement: &self.statement,
             settings: self.settings,
-            batch_keys: self.batch_keys.as_ref(),
+            batch: self.batch.as_deref(),
         }
     }
 

@@ -2,7 +2,7 @@
 //! their sample texts against the schemas before and after the change.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ilmenite_auth::UserPrivileges;
@@ -16,7 +16,8 @@ use super::{
     HypotheticalPlanner, changed_tables, check_written_constants, dropped_routines, missing_columns,
     rows_read,
 };
-use crate::summary::Sample;
+use crate::summary::stored::stored_statements;
+use crate::summary::{Sample, SummaryRow};
 use crate::{NodeRequest, SessionContext};
 
 /// A statement that has succeeded at least once.
@@ -51,46 +52,51 @@ pub struct RecordedStatements {
     pub statements: Vec<RecordedStatement>,
     /// The addresses of the nodes that did not report their statements.
     pub silent_nodes: Vec<String>,
-    /// Whether the statement summary is disabled.
-    pub is_disabled: bool,
+    /// The time at which the recording began, or `None` if the statement summary is disabled.
+    pub since_ms: Option<u64>,
     stored: Arc<SchemaView>,
     /// A context with all privileges and the global variables, because other sessions ran the statements.
     ctx: Box<SessionContext>,
 }
 
 impl RecordedStatements {
-    /// Collects the statements of all nodes.
+    /// Collects the statements of all nodes, and those that earlier processes have stored.
     pub async fn collect(ctx: &SessionContext) -> Result<RecordedStatements> {
         let own = ctx.engine.summary.statements(None);
-        let (is_disabled, mut silent_nodes, mut merged) =
-            (own.since_ms.is_none(), Vec::new(), BTreeMap::new());
+        let (is_disabled, mut since_ms) = (own.since_ms.is_none(), own.since_ms);
+        let (mut silent_nodes, mut rows, mut merged) = (Vec::new(), Vec::new(), BTreeMap::new());
         for (node, report) in ctx.ask_all(own, NodeRequest::Statements(None)).await? {
             silent_nodes.extend(report.is_none().then_some(node));
-            for row in report.into_iter().flat_map(|report| report.rows) {
-                let is_relevant =
-                    |key: &crate::summary::SummaryKey| key.plan.is_some() || row.sample.kind == "Call";
-                let Some(key) = row
-                    .key
-                    .filter(is_relevant)
-                    .filter(|_| row.totals.count > row.totals.errors)
-                else {
-                    continue;
-                };
-                let is_visible = ctx.only_account().is_none_or(|account| account == key.account);
-                let all = merged
-                    .entry((key.database.clone(), key.digest, is_visible))
-                    .or_insert(RecordedStatement {
-                        database: key.database,
-                        sample: row.sample,
-                        executions: 0,
-                        last_ms: 0,
-                        nanos: 0,
-                        is_visible,
-                    });
-                all.executions += row.totals.count;
-                all.last_ms = all.last_ms.max(row.totals.last_ms);
-                all.nanos += row.totals.nanos;
-            }
+            rows.extend(report.into_iter().flat_map(|report| report.rows));
+        }
+        if !is_disabled {
+            let identity = |row: &SummaryRow| {
+                row.checked_key()
+                    .map(|key| (key.database.clone(), key.digest, key.account.clone()))
+            };
+            let known = BTreeSet::from_iter(rows.iter().map(identity));
+            let stored = stored_statements(&ctx.engine.store).await?;
+            rows.extend(stored.into_iter().filter(|row| !known.contains(&identity(row))));
+        }
+        for row in rows {
+            let Some(key) = row.checked_key().cloned() else {
+                continue;
+            };
+            since_ms = since_ms.map(|ms| ms.min(row.sample.at_ms));
+            let is_visible = ctx.only_account().is_none_or(|account| account == key.account);
+            let all = merged
+                .entry((key.database.clone(), key.digest, is_visible))
+                .or_insert(RecordedStatement {
+                    database: key.database,
+                    sample: row.sample,
+                    executions: 0,
+                    last_ms: 0,
+                    nanos: 0,
+                    is_visible,
+                });
+            all.executions += row.totals.count;
+            all.last_ms = all.last_ms.max(row.totals.last_ms);
+            all.nanos += row.totals.nanos;
         }
         let mut statements: Vec<RecordedStatement> = merged.into_values().collect();
         statements.sort_by_key(|statement| Reverse(statement.nanos));
@@ -101,7 +107,7 @@ impl RecordedStatements {
         Ok(RecordedStatements {
             statements,
             silent_nodes,
-            is_disabled,
+            since_ms,
             stored,
             ctx,
         })

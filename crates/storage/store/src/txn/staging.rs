@@ -12,7 +12,7 @@ use super::locker::REMEMBERED_LOCKS;
 use super::{Savepoint, Transaction, Undo, write_bytes};
 use crate::read_log::TABLE_PREFIX_BYTES;
 use crate::spill::Write;
-use crate::{Check, Error, Mutation, Result, StagedWrites};
+use crate::{Check, Error, KeyRange, Mutation, Result, StagedWrites};
 
 /// The buffer size at which writes are spilled to the store. It is capped at 1/`STAGE_MEMORY_DIVISOR` of the
 /// process's memory limit, because spilling temporarily holds several copies of the writes and their keys.
@@ -143,6 +143,12 @@ impl Transaction {
     /// Returns whether some writes may be staged in the store and therefore missing from the buffer.
     pub fn has_pieces(&self) -> bool {
         self.large.stage.is_some()
+    }
+
+    /// Returns whether some writes may be staged in the table or index to which `range` belongs.
+    pub(super) fn has_staged_in(&self, range: &KeyRange) -> bool {
+        let prefix = &range.start[..range.start.len().min(TABLE_PREFIX_BYTES)];
+        self.has_pieces() && self.large.groups.contains_key(prefix)
     }
 
     /// Returns a sample key and the number of staged or spilled writes for each key prefix. The counts are

@@ -13,17 +13,18 @@ use ilmenite_catalog::{Name, TableId};
 use ilmenite_ddl::ValidationOutcome;
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_parser::{
-    Admin, Ddl, ParsedStatement, PrepareSource, SetItem, SetScope, Statement, Statements, TableName,
-    source_tokens, sql,
+    Admin, AlterAction, Ddl, ParsedStatement, PartitionChange, PrepareSource, SetItem, SetScope, Statement,
+    Statements, TableName, source_tokens, sql,
 };
 use ilmenite_plan::{InsertSource, PlannedStatementKind, Privilege};
+use ilmenite_script::StatementClass;
 use ilmenite_session::SessionContext;
 use ilmenite_session::simulation::{HypotheticalPlanner, changed_tables, check_written_constants};
 use ilmenite_session::statement::run_query_into;
 
 use super::simple_dml::simple_dml;
 use crate::schema_change::{FindingKind, PreviewRow, Previewer, job_settings, nothing_to_drop};
-use crate::script_job::{has_lasting_effect, preview_backfill, rekeying_cascade};
+use crate::script_job::{preview_backfill, preview_dml};
 use crate::set::run_set;
 use crate::statement::preparable::check_preparable;
 
@@ -42,6 +43,10 @@ pub(super) struct ScriptSimulator {
     created: BTreeSet<TableId>,
     /// Whether an earlier file has already been reported for a foreign key whose sides differ.
     has_unequal_sizes: bool,
+    /// Whether a statement that was not simulated may have changed the schema.
+    pub may_lack_objects: bool,
+    /// The tables that retain columns or indexes for the undo of the present file.
+    altered: BTreeSet<TableId>,
 }
 
 fn not_run(change: &str, info: &str) -> PreviewRow {
@@ -60,6 +65,16 @@ fn unseen_writes(table: &Name) -> String {
     format!("The rows that earlier statements write to {table} are neither counted nor validated")
 }
 
+fn copy_of(session: &SessionContext, previewer: &Previewer) -> Box<SessionContext> {
+    let mut ctx = session.simulating(previewer.simulation.schema());
+    // The script has already been converted from the client's character set.
+    ctx.vars.set_by_name("character_set_client", "utf8mb4");
+    for table in &session.temp_tables.tables {
+        ctx.simulate_own(&table.database, (*table.info).clone());
+    }
+    ctx
+}
+
 impl ScriptSimulator {
     pub(super) async fn begin(session: &SessionContext, validates: bool) -> Result<ScriptSimulator> {
         let mut previewer = Previewer::begin(session).await?;
@@ -73,14 +88,8 @@ impl ScriptSimulator {
                     privileges.check(Privilege::Select, database, table)
                 }));
         }
-        let mut ctx = session.simulating(previewer.simulation.schema());
-        // The script has already been converted from the client's character set.
-        ctx.vars.set_by_name("character_set_client", "utf8mb4");
-        for table in &session.temp_tables.tables {
-            ctx.simulate_own(&table.database, (*table.info).clone());
-        }
         Ok(ScriptSimulator {
-            ctx,
+            ctx: copy_of(session, &previewer),
             previewer,
             prepared: BTreeMap::new(),
             unknown_variables: BTreeSet::new(),
@@ -88,7 +97,18 @@ impl ScriptSimulator {
             copied: BTreeSet::new(),
             created: BTreeSet::new(),
             has_unequal_sizes: false,
+            may_lack_objects: false,
+            altered: BTreeSet::new(),
         })
+    }
+
+    /// Forgets the session state that earlier files have left, because each file's job starts with a copy of `session`.
+    pub(super) fn begin_file(&mut self, session: &SessionContext) {
+        self.ctx = copy_of(session, &self.previewer);
+        self.prepared.clear();
+        self.unknown_variables.clear();
+        self.created.clear();
+        self.altered.clear();
     }
 
     /// Returns the EXPLAIN rows of the script's next statement, or the error with which it would fail.
@@ -101,10 +121,13 @@ impl ScriptSimulator {
         };
         match self.prepared.get(name).cloned() {
             None => Err(Error::unknown_statement_handler(name, "EXECUTE")),
-            Some(None) => Ok(vec![unchecked(
-                "execute",
-                "its text depends on a statement that was not run",
-            )]),
+            Some(None) => {
+                self.may_lack_objects = true;
+                Ok(vec![unchecked(
+                    "execute",
+                    "its text depends on a statement that was not run",
+                )])
+            }
             Some(Some(prepared)) if prepared[0].params != using.len() => {
                 Err(Error::wrong_arguments("EXECUTE"))
             }
@@ -114,7 +137,6 @@ impl ScriptSimulator {
 
     /// Returns the error with which the job of a file would fail after its last statement.
     pub(super) fn end_file(&mut self) -> Result<()> {
-        self.created.clear();
         let result = check_equal_sizes(&self.ctx.schema(), ScriptRun::PREVIEW.job);
         match std::mem::replace(&mut self.has_unequal_sizes, result.is_err()) {
             true => Ok(()),
@@ -141,6 +163,7 @@ impl ScriptSimulator {
         if crate::system_dump::skip(&mut self.ctx, &parsed.statement)? {
             return Ok(vec![not_run("statement", "the server skips it")]);
         }
+        let class = StatementClass::of(&parsed.statement);
         let row = match &parsed.statement {
             Statement::Ddl(ddl) => return Box::pin(self.change_schema(ddl)).await,
             Statement::Query(query) => {
@@ -175,12 +198,16 @@ impl ScriptSimulator {
             Statement::LoadData(load) => self.load(&load.table)?,
             Statement::ImportInto(import) => self.load(&import.load.table)?,
             Statement::LockTables(_) | Statement::FlushWithReadLock(_) => {
-                let info = "other sessions wait until UNLOCK TABLES";
-                PreviewRow::new("lock tables", "locks", info).found(FindingKind::Blocking)
+                let info = "other sessions wait until UNLOCK TABLES, unless `ilmenite apply` runs the file";
+                PreviewRow {
+                    command: Some("explain"),
+                    ..PreviewRow::new("lock tables", "locks", info).found(FindingKind::Blocking)
+                }
             }
             Statement::Call(call) => {
                 self.ctx.check_procedure_exists(&call.name)?;
                 self.unknown_variables.extend(self.variables_in(parsed));
+                self.may_lack_objects = true;
                 unchecked("call", "the procedure is not run, so its changes are unknown")
             }
             Statement::Admin(
@@ -191,6 +218,7 @@ impl ScriptSimulator {
                 | Admin::CancelJobs(_)
                 | Admin::Migration(_)
                 | Admin::File { .. }
+                | Admin::ForgetFile(_)
                 | Admin::Switchover
                 | Admin::FinalizeUpgrade
                 | Admin::Unsupported(_),
@@ -206,11 +234,17 @@ impl ScriptSimulator {
                 "only its syntax is checked; it does not change the schema",
             ),
         };
-        let is_lasting =
-            has_lasting_effect(&parsed.statement) || matches!(parsed.statement, Statement::ImportInto(_));
-        Ok(Vec::from_iter(
-            [row].into_iter().chain(is_lasting.then(PreviewRow::irreversible)),
-        ))
+        let in_job = match class {
+            StatementClass::Refused(error) => Some(PreviewRow {
+                command: Some("apply"),
+                ..PreviewRow::new("statement", "is refused", &*error.message).found(FindingKind::Invalid)
+            }),
+            StatementClass::Change { is_lasting, .. } => (is_lasting
+                || matches!(parsed.statement, Statement::ImportInto(_)))
+            .then(PreviewRow::irreversible),
+            _ => None,
+        };
+        Ok(Vec::from_iter([row].into_iter().chain(in_job)))
     }
 
     async fn change_schema(&mut self, ddl: &Ddl) -> Result<Vec<PreviewRow>> {
@@ -225,6 +259,19 @@ impl ScriptSimulator {
         ctx.simulated_schema = Some(after.clone());
         let mut rows = result?;
         let changed = changed_tables(&before, &after);
+        let is_altered =
+            |(_, table): &(_, &ilmenite_catalog::TableRef)| self.altered.contains(&table.first_id());
+        if exchanges_partition(ddl) && changed.iter().any(is_altered) {
+            let info = "the exchange ends the undo of the file's earlier changes to these tables; put it in a file of its own";
+            rows.push(PreviewRow::new("undo", "is incomplete", info).found(FindingKind::Irreversible));
+        } else if matches!(ddl, Ddl::AlterTable { .. }) {
+            let retaining = changed
+                .iter()
+                .filter_map(|(_, table)| after.table_by_lineage(table.first_id()));
+            let retaining = retaining
+                .filter(|table| !table.kept_columns.is_empty() || !table.retained_indexes.is_empty());
+            self.altered.extend(retaining.map(|table| table.first_id()));
+        }
         let is_resized = |view| check_equal_sizes(view, ScriptRun::PREVIEW.job).is_err();
         if is_resized(&after) && !is_resized(&before) {
             let info =
@@ -295,37 +342,26 @@ impl ScriptSimulator {
                 _ => return Err(error),
             }
         }
-        let (change, targets) = match &planned.kind {
-            PlannedStatementKind::Query { .. } => ("select", Vec::new()),
-            PlannedStatementKind::Insert(plan) => ("insert", vec![&plan.table]),
-            PlannedStatementKind::Update(plan) => {
-                ("update", plan.targets.iter().map(|it| &it.table).collect())
+        let targets = match &planned.kind {
+            PlannedStatementKind::Query { .. } => {
+                let info = "it is only planned, so errors that depend on the rows are not found";
+                return Ok(vec![not_run("select", info)]);
             }
-            PlannedStatementKind::Delete(plan) => {
-                ("delete", plan.targets.iter().map(|it| &it.table).collect())
-            }
+            PlannedStatementKind::Insert(plan) => vec![&plan.table],
+            PlannedStatementKind::Update(plan) => plan.targets.iter().map(|it| &it.table).collect(),
+            PlannedStatementKind::Delete(plan) => plan.targets.iter().map(|it| &it.table).collect(),
         };
-        let mut info = "it is only planned, so errors that depend on the rows are not found";
+        let mut rows = Box::pin(preview_dml(&mut self.ctx, query, &targets[0].info, has_params)).await?;
         let mut unseen = Vec::from_iter(targets.iter().map(|table| table.info.id));
         if let Some((table, dml)) = simple_dml(&self.ctx, query, &planned)?.filter(|_| !has_params) {
             let settings = job_settings(&self.ctx)?;
             let simulated = self.previewer.simulation.apply_dml(&table, dml, &settings);
             if self.ctx.statement.until_stopped(simulated.err_into()).await? {
-                (info, unseen) = ("the validation simulates it", Vec::new());
+                rows.push(not_run("rows", "the validation simulates it"));
+                unseen.clear();
             }
         }
         self.written.extend(unseen);
-        let mut rows = vec![not_run(change, info)];
-        if let PlannedStatementKind::Update(plan) = &planned.kind {
-            for (at, target) in plan.targets.iter().enumerate() {
-                let assigned = plan
-                    .assignments
-                    .iter()
-                    .filter(|assignment| assignment.target == at);
-                let assigned = Vec::from_iter(assigned.map(|assignment| assignment.column));
-                rows.extend(rekeying_cascade(&target.table.info, &assigned));
-            }
-        }
         let emptied = targets
             .iter()
             .filter(|table| deletes_all_rows(query) && !self.ctx.temp_tables.has(table.info.id));
@@ -445,4 +481,10 @@ fn deletes_all_rows(statement: &sql::Statement) -> bool {
     };
     let is_join = |table: &sql::TableRef| matches!(table, sql::TableRef::Join(_));
     delete.filter.is_none() && delete.limit.is_none() && !delete.tables.iter().any(is_join)
+}
+
+fn exchanges_partition(ddl: &Ddl) -> bool {
+    let is_exchange =
+        |action: &AlterAction| matches!(action, AlterAction::Partitions(PartitionChange::Exchange { .. }));
+    matches!(ddl, Ddl::AlterTable { actions, .. } if actions.iter().any(is_exchange))
 }

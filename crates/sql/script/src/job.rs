@@ -1,56 +1,97 @@
-//! The session of a script job, and the checkpoint from which it continues.
+//! Continues a script job from its checkpoint.
+//!
+//! `file` runs the statements of a file, `backfill` the batches of one statement, and `rollback` reverts the journal.
+//! `blockers` reports the transactions for which any of them waits.
 
+mod backfill;
+mod batch_size;
+mod blockers;
+mod file;
+mod rollback;
+
+use std::ops::DerefMut;
 use std::pin::pin;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use ilmenite_alter::JobSettings;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_ddl::{ScriptState, ScriptTask};
 use ilmenite_error::{Error, Result, WarningLevel, code};
-use ilmenite_parser::{ParsedStatement, Statement};
+use ilmenite_parser::{ParsedStatement, Statement, Statements};
 use ilmenite_session::journal::{JournalRecorder, SavedSession};
-use ilmenite_session::statement::DiscardSink;
-use ilmenite_session::{NodeServices, SessionEntry};
+use ilmenite_session::{SessionContext, SessionEntry};
 use ilmenite_table::ByteRateLimiter;
 use serde::{Deserialize, Serialize};
 
-use super::backfill::BackfillCursor;
-use super::backfill_plan::BackfillPlan;
-use super::file::FilePosition;
-use super::submit::parse_source;
-use crate::Session;
+use crate::backfill_plan::BackfillPlan;
+use crate::source::parse_source;
+use backfill::BackfillCursor;
+use file::FilePosition;
 
 const CONFLICT_PAUSE: Duration = Duration::from_millis(20);
+
+/// A session without a client, in which a job runs its statements.
+#[boxed_async]
+pub trait JobSession: DerefMut<Target = SessionContext> + Send + Sync {
+    /// Lists the session among the node's connections, under the user of its context.
+    fn register(&mut self) -> Arc<SessionEntry>;
+
+    /// Gives the session the present privileges of the saved account.
+    fn log_in_as(&mut self, saved: &SavedSession) -> Result<()>;
+
+    async fn parse(&self, text: &[u8]) -> Result<Arc<Statements>>;
+
+    /// Runs a statement, and discards the rows that it returns.
+    async fn run(&mut self, parsed: &ParsedStatement) -> Result<()>;
+
+    /// Begins work that has no SQL text. The process list shows it as `description`, and KILL interrupts it.
+    fn begin_internal_statement(&mut self, description: &str) -> Result<()>;
+
+    async fn prepare(&mut self, name: &str, text: &str) -> Result<()>;
+
+    fn prepared(&self, name: &str) -> Option<&ParsedStatement>;
+
+    /// Returns the name and the text of each statement that PREPARE has defined.
+    fn prepared_texts(&self) -> Vec<(String, String)>;
+
+    /// Returns the settings of the jobs that the session would submit now.
+    fn job_settings(&self) -> Result<JobSettings>;
+
+    async fn close(&mut self);
+}
 
 /// The state from which a run continues. It commits together with the changes that precede it.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Checkpoint {
+struct Checkpoint {
     /// The session, once a file's statements may have changed it.
     session: Option<SavedSession>,
     /// The name and text of each prepared statement.
     prepared: Vec<(String, String)>,
-    pub has_temporary_tables: bool,
-    pub file: FilePosition,
-    pub backfill: Option<BackfillCursor>,
+    has_temporary_tables: bool,
+    file: FilePosition,
+    backfill: Option<BackfillCursor>,
 }
 
-pub(super) struct Runner {
-    pub session: Session,
-    pub task: ScriptTask,
+struct Runner {
+    session: Box<dyn JobSession>,
+    entry: Arc<SessionEntry>,
+    task: ScriptTask,
     /// The last committed state and its checkpoint. `file` advances the position before it commits.
-    pub state: ScriptState,
-    pub checkpoint: Checkpoint,
+    state: ScriptState,
+    checkpoint: Checkpoint,
 }
 
-pub(super) fn is_lock_conflict(error: &Error) -> bool {
+fn is_lock_conflict(error: &Error) -> bool {
     matches!(
         error.code,
         code::lock_wait_timeout | code::deadlock | code::lock_nowait | code::write_conflict
     ) && !error.is_signalled()
 }
 
-pub(super) fn failpoint(name: &'static str) -> Result<()> {
+fn failpoint(name: &'static str) -> Result<()> {
     fail::fail_point!(name, |kind| Err(Error::other(
         match kind.as_deref() {
             Some("permanent") => ilmenite_base::ErrorClass::Permanent,
@@ -63,8 +104,7 @@ pub(super) fn failpoint(name: &'static str) -> Result<()> {
 }
 
 /// Implements `JobHost::run_script`.
-pub(crate) async fn run(services: Weak<NodeServices>, task: ScriptTask) -> Result<()> {
-    let engine = services.upgrade().ok_or_else(Error::query_interrupted)?;
+pub async fn run(mut session: Box<dyn JobSession>, task: ScriptTask) -> Result<()> {
     let (submitter, text) = parse_source(&task.source)?;
     let state = task.journal.open().await?.head.state;
     let checkpoint = match state.checkpoint.is_empty() || task.reverts {
@@ -73,34 +113,29 @@ pub(crate) async fn run(services: Weak<NodeServices>, task: ScriptTask) -> Resul
             .map_err(|error| Error::bug(format!("cannot read a job's checkpoint: {error}")))?,
     };
     let saved = checkpoint.session.clone().unwrap_or(submitter);
-    let mut session = Session::internal(&engine);
-    saved.restore(&mut session.ctx)?;
-    let ctx = &session.ctx;
-    let entry = Arc::new(SessionEntry::new(
-        ctx.user.clone(),
-        ctx.host.clone(),
-        ctx.memory.clone(),
-    ));
-    session.entry = entry.clone();
-    engine.registry.insert(entry.clone(), 0);
-    let stop = task.stop.clone();
+    saved.restore(&mut session)?;
+    let (entry, stop) = (session.register(), task.stop.clone());
+    let watching = blockers::report(session.engine.clone(), entry.id, task.blockers.clone());
     let mut runner = Runner {
         session,
+        entry: entry.clone(),
         task,
         state,
         checkpoint,
     };
     let result = {
         let mut work = pin!(runner.work(&saved, &text));
-        match stop.run_until_cancelled(&mut work).await {
-            Some(result) => result,
-            None => {
+        tokio::select! {
+            biased;
+            result = &mut work => result,
+            () = stop.cancelled() => {
                 entry.kill();
                 work.await
             }
+            never = watching => match never {},
         }
     };
-    runner.session.ctx.txn.recorder = None;
+    runner.session.txn.recorder = None;
     runner.session.close().await;
     result
 }
@@ -108,15 +143,15 @@ pub(crate) async fn run(services: Weak<NodeServices>, task: ScriptTask) -> Resul
 impl Runner {
     async fn work(&mut self, saved: &SavedSession, text: &Bytes) -> Result<()> {
         // The job's session never waits for a client.
-        self.session.ctx.vars.set_by_name("autocommit", "ON");
+        self.session.vars.set_by_name("autocommit", "ON");
         if self.task.reverts {
             // A rollback needs no account, because it only takes back what the account has done.
             return Box::pin(self.revert_all()).await;
         }
         self.session.log_in_as(saved)?;
-        self.session.ctx.txn.recorder = Some(JournalRecorder::new(self.task.journal.clone()));
+        self.session.txn.recorder = Some(JournalRecorder::new(self.task.journal.clone()));
         for (name, text) in self.checkpoint.prepared.clone() {
-            self.session.prepare_named(&name, &text).await?;
+            self.session.prepare(&name, &text).await?;
         }
         if self.task.job.statement.file().is_some() {
             return Box::pin(self.run_file(text)).await;
@@ -129,46 +164,46 @@ impl Runner {
             .plan_backfill(async |ctx| BackfillPlan::for_batch(ctx, batch).await)
             .await?;
         let max_rows = self.task.job.reorg.batch_size as usize;
-        Box::pin(self.backfill(&statements[0], plan, max_rows)).await
+        Box::pin(self.backfill(&statements[0], &batch.statement, plan, max_rows)).await
     }
 
     /// Plans a backfill with the time at which it began.
-    pub(super) async fn plan_backfill<T>(
+    async fn plan_backfill<T>(
         &mut self,
-        plan: impl AsyncFnOnce(&mut ilmenite_session::SessionContext) -> Result<T>,
+        plan: impl AsyncFnOnce(&mut SessionContext) -> Result<T>,
     ) -> Result<T> {
-        let own = self.session.ctx.vars.clone();
+        let own = self.session.vars.clone();
         if self.checkpoint.backfill.is_none() {
-            self.session.ctx.renew_statement(Arc::default());
+            self.session.renew_statement(Arc::default());
         }
         let now_micros = self
             .checkpoint
             .backfill
             .as_ref()
             .map_or_else(|| self.statement_time(), BackfillCursor::now_micros);
-        self.session.ctx.vars.for_batch(now_micros as f64 / 1e6, true);
-        let planned = plan(&mut self.session.ctx).await;
-        self.session.ctx.vars = own;
+        self.session.vars.for_batch(now_micros as f64 / 1e6, true);
+        let planned = plan(&mut **self.session).await;
+        self.session.vars = own;
         planned
     }
 
     /// Returns the value of NOW() in the present statement, in microseconds.
-    pub(super) fn statement_time(&self) -> i64 {
-        self.session.ctx.now().as_microsecond()
+    fn statement_time(&self) -> i64 {
+        self.session.now().as_microsecond()
     }
 
-    pub(super) fn recorder(&mut self) -> Result<&mut JournalRecorder> {
-        let recorder = self.session.ctx.txn.recorder.as_deref_mut();
+    fn recorder(&mut self) -> Result<&mut JournalRecorder> {
+        let recorder = self.session.txn.recorder.as_deref_mut();
         recorder.ok_or_else(|| Error::bug("a job's session has no journal"))
     }
 
     /// Runs `work` unless the job is interrupted or its session is killed.
-    pub(super) async fn until_stopped<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
-        let done = self.session.killed().run_until_cancelled_owned(work).await;
+    async fn until_stopped<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let done = self.entry.killed().run_until_cancelled_owned(work).await;
         done.unwrap_or_else(|| Err(Error::query_interrupted()))
     }
 
-    pub(super) async fn sleep(&self, time: Duration) -> Result<()> {
+    async fn sleep(&self, time: Duration) -> Result<()> {
         self.until_stopped(async {
             tokio::time::sleep(time).await;
             Ok(())
@@ -176,7 +211,7 @@ impl Runner {
         .await
     }
 
-    pub(super) async fn throttle(&self, limiter: &ByteRateLimiter, bytes: usize) -> Result<()> {
+    async fn throttle(&self, limiter: &ByteRateLimiter, bytes: usize) -> Result<()> {
         while let Some(wait) = limiter.take(bytes as u64) {
             self.sleep(wait).await?;
         }
@@ -184,7 +219,7 @@ impl Runner {
     }
 
     /// Pauses after a lock conflict. Fails with `conflict` once the conflicts have outlasted `lock_wait_timeout`.
-    pub(super) async fn wait_to_retry(&self, since: &mut Option<Instant>, conflict: Error) -> Result<()> {
+    async fn wait_to_retry(&self, since: &mut Option<Instant>, conflict: Error) -> Result<()> {
         let limit = self
             .task
             .job
@@ -197,38 +232,37 @@ impl Runner {
     }
 
     /// Runs a statement, and returns the number of rows that it has changed.
-    pub(super) async fn execute(&mut self, parsed: &ParsedStatement) -> Result<u64> {
-        self.session.run(parsed, &[], &mut DiscardSink, false).await?;
-        Ok(self.session.ctx.row_count.max(0) as u64)
+    async fn execute(&mut self, parsed: &ParsedStatement) -> Result<u64> {
+        self.session.run(parsed).await?;
+        Ok(self.session.row_count.max(0) as u64)
     }
 
     /// Runs a statement in a new transaction, which the caller must end.
-    pub(super) async fn execute_uncommitted(&mut self, parsed: &ParsedStatement) -> Result<u64> {
-        let ctx = &mut self.session.ctx;
+    async fn execute_uncommitted(&mut self, parsed: &ParsedStatement) -> Result<u64> {
+        let ctx = &mut **self.session;
         // The store's transaction must exist even if the statement finds nothing to do.
         ctx.txn.begin(&ctx.vars, None, true, Some(true)).await?;
         self.execute(parsed).await
     }
 
     /// Rolls the open transaction back if `result` is an error.
-    pub(super) async fn end_transaction(&mut self, result: Result<()>) -> Result<()> {
+    async fn end_transaction(&mut self, result: Result<()>) -> Result<()> {
         if result.is_err() {
             self.recorder()?.next_state.lock().take();
-            self.session.ctx.txn.rollback().await?;
+            self.session.txn.rollback().await?;
         }
         result
     }
 
     /// Commits `checkpoint`, together with the open transaction if there is one. The last statement has changed `rows`.
     /// A batch passes the completed `share` of its statement.
-    pub(super) async fn commit(
-        &mut self,
-        mut checkpoint: Checkpoint,
-        rows: u64,
-        share: Option<f64>,
-    ) -> Result<()> {
-        failpoint("frontend::script_checkpoint::before")?;
-        let (ctx, mut state) = (&mut self.session.ctx, self.state.clone());
+    async fn commit(&mut self, mut checkpoint: Checkpoint, rows: u64, share: Option<f64>) -> Result<()> {
+        failpoint("script::checkpoint::before")?;
+        let (prepared, ctx, mut state) = (
+            self.session.prepared_texts(),
+            &mut **self.session,
+            self.state.clone(),
+        );
         let position = &checkpoint.file;
         (state.position, state.percent) = position.progress(share.unwrap_or(0.0));
         state.rows += rows;
@@ -245,15 +279,15 @@ impl Runner {
         if self.task.job.statement.file().is_some() {
             checkpoint.session = Some(SavedSession::new(ctx)?);
             checkpoint.has_temporary_tables = !ctx.temp_tables.tables.is_empty();
-            checkpoint.prepared = self.session.prepared.texts();
+            checkpoint.prepared = prepared;
         }
         state.checkpoint =
             serde_json::to_string(&checkpoint).map_err(|error| Error::bug(error.to_string()))?;
-        if self.session.ctx.txn.in_transaction() {
+        if self.session.txn.in_transaction() {
             *self.recorder()?.next_state.lock() = Some(state.clone());
-            self.session.ctx.txn.commit().await?;
+            self.session.txn.commit().await?;
         } else {
-            let catalog = &self.session.ctx.engine.catalog;
+            let catalog = &self.session.engine.catalog;
             let store = |write: &mut ilmenite_ddl::JournalWrite, _: &mut _| {
                 write.head.state = state.clone();
                 Ok(())
@@ -261,6 +295,6 @@ impl Runner {
             self.task.journal.commit(catalog, store).await?;
         }
         (self.state, self.checkpoint) = (state, checkpoint);
-        failpoint("frontend::script_checkpoint::after")
+        failpoint("script::checkpoint::after")
     }
 }

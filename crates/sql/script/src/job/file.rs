@@ -9,20 +9,18 @@ use ilmenite_alter::StepRole;
 use ilmenite_alter::schema::check_equal_sizes;
 use ilmenite_base::ErrorClass;
 use ilmenite_ddl::{JobState, JournalEntry};
-use ilmenite_error::{Result, code};
+use ilmenite_error::{Error, Result, code};
 use ilmenite_formats::ScriptReader;
-use ilmenite_parser::{Ddl, ParsedStatement, Statement, TransactionStatement, sql};
+use ilmenite_parser::{AlterAction, Ddl, ParsedStatement, Statement, sql};
 use ilmenite_vars::Scope;
 use serde::{Deserialize, Serialize};
 
-use super::backfill_plan::{BackfillPlan, rows_to_lock};
-use super::reversal::has_lasting_effect;
-use super::runner::{Runner, is_lock_conflict};
-use super::submit::refused;
-use crate::statement::script::reader::StatementReader;
+use super::{Runner, is_lock_conflict};
+use crate::backfill_plan::BackfillPlan;
+use crate::classification::{DmlMode, StatementClass};
+use crate::reader::StatementReader;
+use crate::refused;
 
-/// The estimated number of rows above which an UPDATE or DELETE runs in batches.
-const BACKFILL_ROWS: f64 = 1000.0;
 /// The variables that determine how the text is split into statements.
 const SYNTAX_VARIABLES: [&str; 2] = ["sql_mode", "character_set_client"];
 
@@ -38,8 +36,6 @@ pub(super) struct FilePosition {
     entries_before: Option<u64>,
     /// Each change of `SYNTAX_VARIABLES`, with the number of statements before it.
     syntax: Vec<(usize, Vec<String>)>,
-    /// The numbers of the UPDATE statements since the last other DML statement.
-    pub updates: Vec<usize>,
 }
 
 impl FilePosition {
@@ -70,6 +66,19 @@ fn count_statements(text: &Bytes) -> usize {
     pieces.filter(|piece| piece.first_token < piece.range.end).count()
 }
 
+/// Adds the remedy to the error of a statement that makes a column NOT NULL.
+fn with_remedy_for_nulls(mut error: Error, statement: &Statement) -> Error {
+    let forbids_null = |action: &AlterAction| matches!(action, AlterAction::ModifyColumn { column, .. } if column.nullable == Some(false));
+    if let Statement::Ddl(ddl) = statement
+        && matches!(&**ddl, Ddl::AlterTable { actions, .. } if actions.iter().any(forbids_null))
+        && error.code == code::invalid_use_of_null
+    {
+        error.message += ". If an application inserts rows without the column, add the column with a DEFAULT that reads \
+                          other columns, such as DEFAULT (total * 100), or deploy code that sets it before this file";
+    }
+    error
+}
+
 impl Runner {
     pub(super) async fn run_file(&mut self, text: &Bytes) -> Result<()> {
         let name = self
@@ -92,23 +101,20 @@ impl Runner {
         }
         if self.state.checkpoint.is_empty() {
             // The text has already been converted from the client's character set.
-            self.session
-                .ctx
-                .vars
-                .set_by_name("character_set_client", "utf8mb4");
+            self.session.vars.set_by_name("character_set_client", "utf8mb4");
             self.checkpoint.file.count = count_statements(text).max(1);
         }
-        let (mut reader, mut updates) = (StatementReader::new(text), Vec::new());
-        let (resumed, vars) = (self.checkpoint.file.clone(), self.session.ctx.vars.clone());
+        let mut reader = StatementReader::new(text);
+        let (resumed, vars) = (self.checkpoint.file.clone(), self.session.vars.clone());
         for number in 0.. {
             if number == resumed.done {
-                self.session.ctx.vars = vars.clone();
+                self.session.vars = vars.clone();
             } else if let Some((_, values)) = resumed
                 .syntax
                 .iter()
                 .find(|(at, _)| *at == number && number < resumed.done)
             {
-                let vars = &mut self.session.ctx.vars;
+                let vars = &mut self.session.vars;
                 SYNTAX_VARIABLES
                     .iter()
                     .zip(values)
@@ -117,25 +123,21 @@ impl Runner {
             if number >= resumed.done {
                 self.note_syntax(number)?;
             }
-            let Some(statement) = reader.next(&self.session.ctx) else {
+            let Some(statement) = reader.next(&self.session) else {
                 break;
             };
             self.checkpoint.file.line = statement.line;
             let (statements, at) = statement.parsed?;
             if number >= resumed.done {
                 self.checkpoint.file.done = number;
-                Box::pin(self.run_statement(&statements[at], &updates)).await?;
-            }
-            updates.retain(|(number, _)| self.checkpoint.file.updates.contains(number));
-            if self.checkpoint.file.updates.contains(&number) {
-                updates.push((number, statements[at].clone()));
+                Box::pin(self.run_statement(&statements[at])).await?;
             }
         }
-        check_equal_sizes(&self.session.ctx.engine.catalog.view(), self.task.job.id)
+        check_equal_sizes(&self.session.engine.catalog.view(), self.task.job.id)
     }
 
     fn note_syntax(&mut self, number: usize) -> Result<()> {
-        let value = |name: &&str| Ok(self.session.ctx.variable(name, Scope::Session)?.to_string());
+        let value = |name: &&str| Ok(self.session.variable(name, Scope::Session)?.to_string());
         let values = SYNTAX_VARIABLES.iter().map(value).collect::<Result<Vec<_>>>()?;
         let syntax = &mut self.checkpoint.file.syntax;
         if syntax.last().is_none_or(|(_, known)| *known != values) {
@@ -144,95 +146,80 @@ impl Runner {
         Ok(())
     }
 
-    async fn run_statement(
-        &mut self,
-        parsed: &ParsedStatement,
-        updates: &[(usize, ParsedStatement)],
-    ) -> Result<()> {
+    async fn run_statement(&mut self, parsed: &ParsedStatement) -> Result<()> {
         // The next statement depends on this one, and the session has no client that could commit.
-        self.session.ctx.vars.set_by_name("ilmenite_ddl_async", "OFF");
-        self.session.ctx.vars.set_by_name("autocommit", "ON");
-        let executed = match &parsed.statement {
-            Statement::Execute { name, .. } => self.session.prepared.named(name),
+        self.session.vars.set_by_name("ilmenite_ddl_async", "OFF");
+        self.session.vars.set_by_name("autocommit", "ON");
+        let prepared = match &parsed.statement {
+            Statement::Execute { name, .. } => self.session.prepared(name).cloned(),
             _ => None,
         };
-        match &executed.unwrap_or(parsed).statement {
-            Statement::Batch(batch) => {
-                let batch = batch.clone();
+        let executed = prepared.as_ref().unwrap_or(parsed);
+        match StatementClass::of(&executed.statement) {
+            StatementClass::Backfill(batch) => {
                 let plan = self
-                    .plan_backfill(async |ctx| BackfillPlan::for_batch(ctx, &batch).await)
+                    .plan_backfill(async |ctx| BackfillPlan::for_batch(ctx, batch).await)
                     .await?;
-                Box::pin(self.backfill(parsed, plan, batch.rows as usize)).await?;
-                self.complete_dml(parsed, 0).await
+                Box::pin(self.backfill(executed, &batch.statement, plan, batch.rows as usize)).await?;
+                self.complete_dml(0).await
             }
-            Statement::Query(query) if !matches!(**query, sql::Statement::Query(_)) => {
-                Box::pin(self.run_dml(parsed)).await
-            }
-            Statement::Transaction(TransactionStatement::Begin { .. })
-            | Statement::LockTables(_)
-            | Statement::FlushWithReadLock(_) => {
-                let message = "transactions and table locks have no effect in a file; applications see each statement as it ends";
-                if !self
-                    .state
-                    .warnings
-                    .iter()
-                    .any(|known| known.message.ends_with(message))
-                {
-                    self.state
-                        .warn(code::unknown, self.checkpoint.file.located(message));
+            StatementClass::Dml(query) => match self.mode_of(query, executed.params > 0).await? {
+                DmlMode::Batches(plan) => {
+                    let max_rows = self.task.job.reorg.batch_size as usize;
+                    Box::pin(self.backfill(executed, query, *plan, max_rows)).await?;
+                    self.complete_dml(0).await
                 }
+                DmlMode::Transaction { obstacle, .. } => {
+                    if let Some(reason) = obstacle {
+                        self.warn(&format!("the statement ran as one transaction, because {reason}"));
+                    }
+                    Box::pin(self.run_transaction(parsed)).await
+                }
+            },
+            StatementClass::Skipped(warning) => {
+                let known = &self.state.warnings;
+                let is_new = |message: &&str| !known.iter().any(|known| known.message.ends_with(message));
+                warning
+                    .filter(is_new)
+                    .into_iter()
+                    .for_each(|message| self.warn(message));
                 Ok(())
             }
-            Statement::Transaction(TransactionStatement::Commit(_)) | Statement::UnlockTables => Ok(()),
-            Statement::Transaction(_) => Err(refused(
-                "a file commits each statement, so it cannot use ROLLBACK or savepoints",
-            )),
-            Statement::Use(_)
-            | Statement::Prepare { .. }
-            | Statement::Deallocate { .. }
-            | Statement::Show(_) => self.execute(parsed).await.map(drop),
-            statement => {
-                let ddl = match statement {
-                    Statement::Ddl(ddl) => Some((**ddl).clone()),
-                    _ => None,
-                };
-                let is_lasting = has_lasting_effect(statement);
-                Box::pin(self.run_between_checkpoints(parsed, ddl, is_lasting, updates)).await
+            StatementClass::Refused(error) => Err(error),
+            StatementClass::Session => self.execute(parsed).await.map(drop),
+            StatementClass::Change { is_ddl, is_lasting } => {
+                let result = Box::pin(self.run_between_checkpoints(parsed, is_ddl, is_lasting)).await;
+                result.map_err(|error| with_remedy_for_nulls(error, &executed.statement))
             }
         }
     }
 
-    async fn run_dml(&mut self, parsed: &ParsedStatement) -> Result<()> {
-        if let Statement::Query(query) = &parsed.statement
-            && !matches!(**query, sql::Statement::Insert(_))
-            && (self.checkpoint.backfill.is_some()
-                || self
-                    .plan_backfill(async |ctx| rows_to_lock(ctx, query).await)
-                    .await?
-                    > BACKFILL_ROWS)
-        {
-            match self
-                .plan_backfill(async |ctx| BackfillPlan::new(ctx, query).await)
-                .await?
-            {
-                Ok(plan) => {
-                    Box::pin(self.backfill(parsed, plan, self.task.job.reorg.batch_size as usize)).await?;
-                    return self.complete_dml(parsed, 0).await;
-                }
-                Err(reason) if self.checkpoint.backfill.is_some() => {
-                    return Err(refused(format!("the backfill cannot continue, because {reason}")));
-                }
-                Err(reason) => {
-                    let message = format!("the statement ran as one transaction, because {reason}");
-                    self.state
-                        .warn(code::unknown, self.checkpoint.file.located(&message));
-                }
-            }
+    fn warn(&mut self, message: &str) {
+        self.state
+            .warn(code::unknown, self.checkpoint.file.located(message));
+    }
+
+    /// Plans DML. A backfill that has begun must continue, whatever the estimates are now.
+    async fn mode_of(&mut self, query: &sql::Statement, has_parameters: bool) -> Result<DmlMode> {
+        if self.checkpoint.backfill.is_none() {
+            return self
+                .plan_backfill(async |ctx| DmlMode::of(ctx, query, has_parameters).await)
+                .await;
         }
-        let (mut blocked_since, variables) = (None, self.session.ctx.user_vars.clone());
+        match self
+            .plan_backfill(async |ctx| BackfillPlan::new(ctx, query).await)
+            .await?
+        {
+            Ok(plan) => Ok(DmlMode::Batches(Box::new(plan))),
+            Err(reason) => Err(refused(format!("the backfill cannot continue, because {reason}"))),
+        }
+    }
+
+    async fn run_transaction(&mut self, parsed: &ParsedStatement) -> Result<()> {
+        let (mut blocked_since, variables) = (None, self.session.user_vars.clone());
         loop {
             let result = match self.execute_uncommitted(parsed).await {
-                Ok(rows) => self.complete_dml(parsed, rows).await,
+                Ok(rows) => self.complete_dml(rows).await,
                 Err(error) => Err(error),
             };
             match self.end_transaction(result).await {
@@ -241,42 +228,33 @@ impl Runner {
                 }
                 result => return result,
             }
-            self.session.ctx.user_vars.clone_from(&variables);
+            self.session.user_vars.clone_from(&variables);
         }
     }
 
     /// Commits the checkpoint after a DML statement.
-    async fn complete_dml(&mut self, parsed: &ParsedStatement, rows: u64) -> Result<()> {
+    async fn complete_dml(&mut self, rows: u64) -> Result<()> {
         let mut checkpoint = self.checkpoint.clone();
-        let position = &mut checkpoint.file;
-        match super::catch_up::update_in(parsed) {
-            Some(_) => position.updates.push(position.done),
-            None => position.updates.clear(),
-        }
-        position.done += 1;
+        checkpoint.file.done += 1;
         self.commit(checkpoint, rows, None).await
     }
 
     async fn run_between_checkpoints(
         &mut self,
         parsed: &ParsedStatement,
-        ddl: Option<Ddl>,
+        is_ddl: bool,
         is_lasting: bool,
-        updates: &[(usize, ParsedStatement)],
     ) -> Result<()> {
         let is_done = match self.checkpoint.file.entries_before {
-            Some(entries) => Box::pin(self.recover_statement(entries, ddl.is_some())).await?,
+            Some(entries) => Box::pin(self.recover_statement(entries, is_ddl)).await?,
             None => false,
         };
         if !is_done {
             self.checkpoint.backfill = None;
             self.mark_statement().await?;
-            match ddl {
-                Some(ddl) => Box::pin(self.change_schema(parsed, &ddl, updates)).await?,
-                None => drop(self.execute(parsed).await?),
-            }
+            self.execute(parsed).await?;
             // A procedure can leave a transaction open.
-            self.session.ctx.txn.commit().await?;
+            self.session.txn.commit().await?;
         }
         let mut checkpoint = self.checkpoint.clone();
         if is_lasting {
@@ -288,7 +266,7 @@ impl Runner {
     }
 
     /// Commits a checkpoint that tells a later run which entries the present statement has added.
-    pub(super) async fn mark_statement(&mut self) -> Result<()> {
+    async fn mark_statement(&mut self) -> Result<()> {
         let mut checkpoint = self.checkpoint.clone();
         checkpoint.file.entries_before = Some(self.task.journal.open().await?.head.entries);
         self.commit(checkpoint, 0, None).await
@@ -311,7 +289,7 @@ impl Runner {
                 _ => {}
             }
         }
-        if Box::pin(self.revert_to(entries)).await?.skipped_rows > 0 {
+        if Box::pin(self.revert_to(entries)).await?.conflicts > 0 {
             return Err(refused(
                 "the job was interrupted, and cannot repeat the statement because its rows have been written since",
             ));

@@ -6,15 +6,16 @@ use ilmenite_alter::{AlterAction, DdlStatement, JobId};
 use ilmenite_base::ErrorClass;
 use ilmenite_ddl::{Job, JobState, JobStep, JobType, JournalEntry, JournalHead};
 use ilmenite_error::{Error, Result, code};
-use ilmenite_session::journal::revert_transaction;
 use ilmenite_table::ByteRateLimiter;
 
-use super::reversal::reversal_requests;
-use super::runner::{Runner, failpoint, is_lock_conflict};
-use super::submit::refused;
+use super::{Runner, failpoint, is_lock_conflict};
+use crate::refused;
+use crate::reversal::reversal_requests;
+use crate::revert::{Pass, revert};
 
 /// The longest wait for a row lock, during which the other rows of the transaction stay locked.
 const MAX_LOCK_WAIT: Duration = Duration::from_millis(200);
+const REVERTING: &str = "/* reverting a job's changes */";
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 fn adds_foreign_key(statement: &DdlStatement) -> bool {
@@ -34,57 +35,72 @@ impl Runner {
         };
         self.task
             .journal
-            .commit(&self.session.ctx.engine.catalog, begin)
+            .commit(&self.session.engine.catalog, begin)
             .await?;
         self.revert_to(0).await.map(drop)
     }
 
     /// Reverts entries until the first `entries` remain, and returns the journal's head.
     pub(super) async fn revert_to(&mut self, entries: u64) -> Result<JournalHead> {
-        let recorder = self.session.ctx.txn.recorder.take();
+        let recorder = self.session.txn.recorder.take();
         let result = self.revert_entries(entries).await;
-        self.session.ctx.txn.recorder = recorder;
+        self.session.txn.recorder = recorder;
         result
     }
 
     async fn revert_entries(&mut self, entries: u64) -> Result<JournalHead> {
         let (journal, limiter) = (self.task.journal.clone(), ByteRateLimiter::default());
-        limiter.set_rate(self.task.job.reorg.max_write_speed);
-        let (mut head, mut blocked_since) = (journal.open().await?.head, None);
+        // A rollback ends a failure, so only an undo is throttled.
+        if self.task.job.undoes().is_some() {
+            limiter.set_rate(self.task.job.reorg.max_write_speed);
+        }
+        // The conflicts must have the present keys of their rows, which a schema change can alter.
+        let (mut head, mut has_old_keys) = (journal.open().await?.head, true);
         while head.entries > entries {
-            failpoint("frontend::script_revert::before")?;
-            self.session
-                .begin_internal_statement("/* reverting a job's changes */")?;
+            failpoint("script::revert::before")?;
+            self.session.begin_internal_statement(REVERTING)?;
             if head
                 .steps
                 .last()
                 .is_some_and(|(number, _)| number + 1 == head.entries)
                 && let JournalEntry::Job(step) = journal.entry(head.entries - 1).await?
             {
-                head = Box::pin(self.reverse_job(&step, &head)).await?;
+                (head, has_old_keys) = (Box::pin(self.reverse_job(&step, &head)).await?, true);
                 continue;
             }
+            let pass = match std::mem::take(&mut has_old_keys) && head.conflicts > 0 {
+                true => Pass::Conflicts { is_last: false },
+                false => Pass::Transaction,
+            };
+            head = self.revert_rows(pass, &limiter).await?;
+        }
+        if head.conflicts > 0 {
+            self.session.begin_internal_statement(REVERTING)?;
+            head = self
+                .revert_rows(Pass::Conflicts { is_last: true }, &limiter)
+                .await?;
+        }
+        Ok(head)
+    }
+
+    async fn revert_rows(&mut self, pass: Pass, limiter: &ByteRateLimiter) -> Result<JournalHead> {
+        let mut blocked_since: Option<std::time::Instant> = None;
+        loop {
             // The first attempts do not wait, so that they cannot cause a deadlock.
-            let wait = blocked_since.map_or(Duration::ZERO, |since: std::time::Instant| {
-                (since.elapsed() / 4).min(MAX_LOCK_WAIT)
-            });
-            match Box::pin(revert_transaction(&mut self.session.ctx, &journal, wait)).await {
-                Ok((reverted, bytes)) => {
-                    (head, blocked_since) = (reverted, None);
-                    self.throttle(&limiter, bytes).await?;
-                }
+            let wait = blocked_since.map_or(Duration::ZERO, |since| (since.elapsed() / 4).min(MAX_LOCK_WAIT));
+            match Box::pin(revert(&mut self.session, &self.task.journal, pass, wait)).await {
+                Ok((head, bytes)) => return self.throttle(limiter, bytes).await.map(|()| head),
                 Err(error) if is_lock_conflict(&error) => {
                     self.wait_to_retry(&mut blocked_since, error).await?
                 }
                 Err(error) => return Err(error),
             }
         }
-        Ok(head)
     }
 
     /// Waits until a job is in the history, and loads the schema that it has left.
     pub(super) async fn ended_job(&self, id: JobId) -> Result<Job> {
-        let (engine, killed) = (&self.session.ctx.engine, self.session.killed());
+        let (engine, killed) = (&self.session.engine, self.entry.killed());
         loop {
             // The job's own error is in its record.
             drop(engine.ddl.wait(id, &killed).await);
@@ -101,16 +117,20 @@ impl Runner {
 
     /// Takes one step in reversing the job of the journal's last entry, and returns the new head.
     async fn reverse_job(&mut self, step: &JobStep, head: &JournalHead) -> Result<JournalHead> {
-        let engine = self.session.ctx.engine.clone();
+        let engine = self.session.engine.clone();
         if let Some(id) = head.reversing_job {
             return self.await_reversal(id).await;
         }
         // This fails for a job that has ended or soon will.
         engine.ddl.cancel(&[step.job]).await;
         let job = self.ended_job(step.job).await?;
+        let mut settings = self.session.job_settings()?;
+        if self.task.job.undoes().is_none() {
+            (settings.max_write_speed_bytes, settings.window) = (0, String::new());
+        }
         let requests = reversal_requests(
-            &self.session.ctx,
-            self.task.journal.run,
+            &self.session,
+            (self.task.journal.run, settings),
             step,
             &job,
             &engine.catalog.view(),
@@ -151,7 +171,7 @@ impl Runner {
 
     /// Returns a warning if a statement of the reversal of `job` would drop something that the file has not created.
     fn obstacle(&self, statement: &DdlStatement, job: &Job) -> Option<String> {
-        let view = self.session.ctx.engine.catalog.view();
+        let view = self.session.engine.catalog.view();
         match statement {
             DdlStatement::DropDatabase { name, .. } => {
                 let is_used =
@@ -197,7 +217,7 @@ impl Runner {
             );
             warnings.push((code::no_referenced_row, message));
         }
-        let engine = &self.session.ctx.engine;
+        let engine = &self.session.engine;
         for table in job.retained_tables.iter().filter(|_| failure.is_none()) {
             if engine.ddl.retains_rows(*table).await? {
                 let message = format!(

@@ -14,7 +14,7 @@ use ilmenite_session::SessionContext;
 /// The maximum number of bytes of a statement that a report quotes.
 const QUOTED_BYTES: usize = 4 << 10;
 
-pub(crate) struct ScriptStatement {
+pub struct ScriptStatement {
     pub line: usize,
     /// The statement's text, with secrets masked.
     pub sql: String,
@@ -22,7 +22,7 @@ pub(crate) struct ScriptStatement {
     pub parsed: Result<(Arc<Statements>, usize)>,
 }
 
-pub(crate) struct StatementReader<'t> {
+pub struct StatementReader<'t> {
     text: &'t Bytes,
     pieces: ScriptReader<'t>,
     pending: VecDeque<ScriptStatement>,
@@ -31,7 +31,7 @@ pub(crate) struct StatementReader<'t> {
 }
 
 impl<'t> StatementReader<'t> {
-    pub(crate) fn new(text: &'t Bytes) -> Self {
+    pub fn new(text: &'t Bytes) -> Self {
         StatementReader {
             text,
             pieces: ScriptReader::new(text),
@@ -41,7 +41,7 @@ impl<'t> StatementReader<'t> {
     }
 
     /// Returns the next statement, parsed with the current settings of `ctx`.
-    pub(crate) fn next(&mut self, ctx: &SessionContext) -> Option<ScriptStatement> {
+    pub fn next(&mut self, ctx: &SessionContext) -> Option<ScriptStatement> {
         while self.pending.is_empty() {
             match self.pieces.next_piece(!ctx.lex_mode().no_backslash_escapes) {
                 Ok(piece) => self.read(ctx, piece?),

@@ -4,38 +4,13 @@ use ilmenite_alter::{JobRequest, JobSettings, ScriptRun, StepRole};
 use ilmenite_catalog::SchemaView;
 use ilmenite_ddl::{Job, JobState, JobStep, Reversal};
 use ilmenite_error::Result;
-use ilmenite_parser::{SetItem, SetScope, Statement};
 use ilmenite_session::SessionContext;
 
-use crate::schema_change::job_settings;
-
-/// Returns whether no rollback can take the statement back.
-pub(crate) fn has_lasting_effect(statement: &Statement) -> bool {
-    let is_global = |item: &SetItem| {
-        matches!(
-            item,
-            SetItem::Password { .. }
-                | SetItem::Variable {
-                    scope: SetScope::Global,
-                    ..
-                }
-                | SetItem::Transaction {
-                    scope: SetScope::Global,
-                    ..
-                }
-        )
-    };
-    match statement {
-        Statement::Set(items) => items.iter().any(is_global),
-        Statement::Account(_) | Statement::Binding(_) => true,
-        _ => false,
-    }
-}
-
-/// Returns the jobs that reverse a file's finished `job` on the schema `view`, or `None` if none can.
-pub(crate) async fn reversal_requests(
+/// Returns the jobs that reverse a file's finished `job` on the schema `view`, or `None` if none can. They get
+/// the session's `settings`.
+pub async fn reversal_requests(
     ctx: &SessionContext,
-    run: ScriptRun,
+    (run, settings): (ScriptRun, JobSettings),
     step: &JobStep,
     job: &Job,
     view: &SchemaView,
@@ -45,7 +20,7 @@ pub(crate) async fn reversal_requests(
         postpones: false,
         session: None,
         parent: Some((run, StepRole::Reversal)),
-        ..job_settings(ctx)?
+        ..settings
     };
     let statements = match &step.reversal {
         _ if job.state != JobState::Synced || job.last_schema_version == 0 || job.undone_by().is_some() => {

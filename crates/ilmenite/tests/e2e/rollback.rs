@@ -1,0 +1,248 @@
+//! Tests the rollback and the undo of changed rows while an application writes.
+
+use ilmenite_testkit::by_tier;
+use mysql_async::Conn;
+
+use crate::support::migration_files::{assert_same, contents, control, fill, history, submit, submit_around};
+use crate::support::{Server, job, number, rows, run, value};
+
+const FAILURE: &str = "SELECT nothing";
+
+async fn batch(conn: &mut Conn, statement: &str) -> i64 {
+    run(conn, &format!("BATCH LIMIT 100 {statement}")).await;
+    job::newest(conn).await.id
+}
+
+async fn conflicts(conn: &mut Conn) -> Vec<String> {
+    let query = "SELECT CONCAT(TABLE_NAME, ' ', HANDLES) FROM information_schema.ddl_conflicts ORDER BY 1";
+    rows(conn, query).await.concat()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn write_to_another_column_does_not_make_a_file_run_twice() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(
+        conn,
+        "CREATE TABLE t (id INT PRIMARY KEY, price INT, views INT, at TIMESTAMP NULL ON UPDATE NOW()); \
+         INSERT INTO t VALUES (1, 10, 0, NULL), (2, 10, 0, NULL), (3, 10, 0, NULL)",
+    )
+    .await;
+    let (multiply, writes) = (
+        "UPDATE t SET price = price * 100",
+        "UPDATE t SET views = 1 WHERE id = 2; DELETE FROM t WHERE id = 3",
+    );
+    submit_around(conn, multiply, writes, FAILURE).await;
+    let state = "SELECT price, views, at IS NULL FROM t";
+    assert_eq!(rows(conn, state).await, [["10", "0", "1"], ["10", "1", "0"]]);
+    assert!(history(conn).await.is_empty());
+
+    let (id, outcome) = submit_around(
+        conn,
+        multiply,
+        "UPDATE t SET price = price + 1 WHERE id = 2",
+        FAILURE,
+    )
+    .await;
+    assert!(outcome.contains("is incomplete"), "{outcome}");
+    assert_eq!(submit(conn, "f.sql", multiply).await, id);
+    assert_eq!(history(conn).await, ["f.sql incomplete"]);
+    assert_eq!(rows(conn, "SELECT price FROM t").await, [["10"], ["1001"]]);
+    assert_eq!(control(conn, "PURGE", id).await, "successful");
+    assert!(history(conn).await.is_empty() && conflicts(conn).await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn conflict_ends_with_its_column_and_survives_a_copy_of_its_table() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(
+        conn,
+        "CREATE TABLE t (id INT PRIMARY KEY, a INT); INSERT INTO t VALUES (1, 1), (2, 2)",
+    )
+    .await;
+    let before = contents(conn).await;
+    submit_around(
+        conn,
+        "ALTER TABLE t ADD b INT; UPDATE t SET b = a",
+        "UPDATE t SET b = 9",
+        FAILURE,
+    )
+    .await;
+    assert_same(&contents(conn).await, &before, "an added column");
+    assert!(history(conn).await.is_empty());
+
+    // The application's value equals the one between the two updates.
+    let text =
+        "UPDATE t SET a = a + 1; ALTER TABLE t PARTITION BY HASH (id) PARTITIONS 2; UPDATE t SET a = a + 1";
+    let (id, _) = submit_around(conn, text, "UPDATE t SET a = 3 WHERE id = 2", FAILURE).await;
+    let listed =
+        "SELECT HANDLES, OLD_VALUES, NEW_VALUES, PRESENT_VALUES FROM information_schema.ddl_conflicts";
+    assert_eq!(rows(conn, listed).await, [["2", "a=2", "a=4", "a=3"]]);
+    run(conn, "UPDATE t SET a = 4 WHERE id = 2").await;
+    assert_eq!(control(conn, "UNDO", id).await, "successful");
+    assert_same(&contents(conn).await, &before, "a resolved conflict");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cycles_swapped_values_and_cascaded_keys_return() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(
+        conn,
+        "CREATE TABLE teams (id INT PRIMARY KEY, owner INT, code INT UNIQUE); \
+         CREATE TABLE users (id INT PRIMARY KEY, team INT, friend INT, \
+           FOREIGN KEY (team) REFERENCES teams (id) ON DELETE CASCADE ON UPDATE CASCADE, \
+           FOREIGN KEY (friend) REFERENCES users (id) ON DELETE CASCADE); \
+         ALTER TABLE teams ADD FOREIGN KEY (owner) REFERENCES users (id) ON DELETE SET NULL; \
+         CREATE TABLE badges (code INT, FOREIGN KEY (code) REFERENCES teams (code) ON UPDATE CASCADE ON DELETE CASCADE); \
+         INSERT INTO teams VALUES (1, NULL, 1), (2, NULL, 2); INSERT INTO users VALUES (1, 1, NULL), (2, 1, 1), (3, 2, NULL); \
+         UPDATE teams SET owner = id * 2 - 1; UPDATE users SET friend = 2 WHERE id = 1; INSERT INTO badges VALUES (1), (2); \
+         CREATE PROCEDURE swap() BEGIN START TRANSACTION; UPDATE teams SET code = code + 10; \
+           UPDATE teams SET code = 13 - code; COMMIT; END",
+    )
+    .await;
+    let before = contents(conn).await;
+    for text in [
+        "DELETE FROM teams WHERE id = 1",
+        "CALL swap()",
+        "UPDATE teams SET id = id + 1 ORDER BY id DESC",
+    ] {
+        let id = submit(conn, "f.sql", &format!("{text}; {FAILURE}")).await;
+        let outcome = control(conn, "WAIT FOR", id).await;
+        assert!(
+            outcome.contains("nothing") && history(conn).await.is_empty(),
+            "{outcome}"
+        );
+        assert_same(&contents(conn).await, &before, text);
+    }
+    // A key that the file has moved does not tell whose row the application has written.
+    let shift = "UPDATE teams SET id = id + 1 ORDER BY id DESC";
+    let (id, _) = submit_around(conn, shift, "UPDATE teams SET owner = 2 WHERE id = 2", FAILURE).await;
+    assert_eq!(
+        rows(conn, "SELECT * FROM teams").await,
+        [["2", "2", "1"], ["3", "3", "2"]]
+    );
+    run(conn, "UPDATE teams SET owner = 1 WHERE id = 2").await;
+    assert_eq!(control(conn, "UNDO", id).await, "successful");
+    assert_same(&contents(conn).await, &before, shift);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn undo_keeps_writes_to_added_and_converted_columns() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(conn, "CREATE TABLE t (id INT PRIMARY KEY, total INT, cents INT); INSERT INTO t VALUES (1, 1, 5), (2, 2, NULL)").await;
+    let id = batch(conn, "UPDATE t SET cents = total * 100").await;
+    run(
+        conn,
+        "ALTER TABLE t MODIFY cents VARCHAR(20); UPDATE t SET cents = 999 WHERE id = 2",
+    )
+    .await;
+    assert!(control(conn, "UNDO", id).await.contains("is incomplete"));
+    assert_eq!(rows(conn, "SELECT cents FROM t").await, [["5"], ["999"]]);
+    control(conn, "PURGE", id).await;
+
+    let id = batch(conn, "INSERT INTO t SELECT id + 2, total, cents FROM t").await;
+    run(
+        conn,
+        "ALTER TABLE t ADD note INT DEFAULT 7; UPDATE t SET note = 8 WHERE id = 4",
+    )
+    .await;
+    assert!(control(conn, "UNDO", id).await.contains("is incomplete"));
+    assert_eq!(value(conn, "SELECT GROUP_CONCAT(id) FROM t").await, "1,2,4");
+    assert_eq!(conflicts(conn).await, ["t 4"]);
+
+    // Either change could come back with the backfill's values.
+    let id = batch(conn, "UPDATE t SET total = 0").await;
+    run(conn, "ALTER TABLE t DROP total").await;
+    let dropping = job::newest(conn).await.id;
+    assert!(
+        control(conn, "UNDO", id)
+            .await
+            .contains("has dropped column total")
+    );
+    assert_eq!(control(conn, "UNDO", dropping).await, "successful");
+    run(conn, "DROP TABLE t").await;
+    assert!(control(conn, "UNDO", id).await.contains("recover the table"));
+    run(conn, "FLASHBACK TABLE t").await;
+    assert_eq!(control(conn, "UNDO", id).await, "successful");
+    assert_eq!(value(conn, "SELECT SUM(total) FROM t").await, "5");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shifted_unique_column_returns_in_linear_time() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    let mut times = Vec::new();
+    for count in [by_tier(400, 10_000), by_tier(4000, 100_000)] {
+        run(
+            conn,
+            "DROP TABLE IF EXISTS t; CREATE TABLE t (id INT PRIMARY KEY, position INT UNIQUE)",
+        )
+        .await;
+        run(conn, &fill("t", count, &format!("id * 7919 % {count}"))).await;
+        let (before, began) = (contents(conn).await, server.cpu_time());
+        let id = submit(
+            conn,
+            "f.sql",
+            &format!("UPDATE t SET position = position + 1 ORDER BY position DESC; {FAILURE}"),
+        )
+        .await;
+        control(conn, "WAIT FOR", id).await;
+        times.push(server.cpu_time() - began);
+        assert_same(&contents(conn).await, &before, "the rollback");
+    }
+    assert!(times[1] < times[0] * 15, "{times:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_statement_runs_in_a_file_and_is_rolled_back() {
+    let server = Server::with_args(&["--memory-limit", "512MiB"]).await;
+    let conn = &mut server.connect().await;
+    run(
+        conn,
+        &format!(
+            "CREATE TABLE t (id INT PRIMARY KEY, a INT, b LONGBLOB); {}",
+            fill("t", 200, "0, REPEAT('x', 300000)")
+        ),
+    )
+    .await;
+    for text in [
+        "UPDATE t SET a = a + 1 ORDER BY id",
+        "BATCH LIMIT 1000 UPDATE t SET a = a + 1",
+    ] {
+        let id = submit(conn, "f.sql", text).await;
+        assert_eq!(control(conn, "WAIT FOR", id).await, "successful");
+        assert_eq!(number(conn, "SELECT SUM(a) FROM t").await, 200);
+        assert_eq!(control(conn, "UNDO", id).await, "successful");
+        assert_eq!(
+            number(conn, "SELECT COUNT(*) FROM t WHERE a = 0 AND LENGTH(b) = 300000").await,
+            200
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rollback_is_not_throttled() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(
+        conn,
+        &format!(
+            "CREATE TABLE t (id INT PRIMARY KEY, a INT); {}",
+            fill("t", 900, "0")
+        ),
+    )
+    .await;
+    // At this speed, the rollback would take hours.
+    run(conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = 1").await;
+    let id = submit(
+        conn,
+        "f.sql",
+        &format!("UPDATE t SET a = 1; UPDATE t SET a = 2; {FAILURE}"),
+    )
+    .await;
+    job::wait_for(conn, id, 120, "the rollback", |job| job.is_over()).await;
+    assert_eq!(number(conn, "SELECT SUM(a) FROM t").await, 0);
+}

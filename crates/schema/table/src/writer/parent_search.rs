@@ -1,0 +1,58 @@
+//! Looks up the parents of values, for callers that check foreign keys after their writes.
+
+use bytes::Bytes;
+use ilmenite_store::{KeyRange, KvBatch, ScanOptions, Transaction};
+use ilmenite_types::Datum;
+
+use super::TableWriter;
+use super::foreign_key::{ForeignKeySide, lock_parents};
+use crate::change::WriteOptions;
+use crate::error::Result;
+
+impl TableWriter {
+    /// Returns whether each of `keys` has a parent under the table's foreign key `id`, and locks the parents as a
+    /// write of the child does. The keys must contain no NULL.
+    pub async fn find_parents(
+        &self,
+        txn: &Transaction,
+        id: i64,
+        keys: &[Vec<Datum>],
+        options: WriteOptions<'_>,
+    ) -> Result<Vec<bool>> {
+        let mut links = self.foreign_keys.iter();
+        let Some(link) = links.find(|link| link.side == ForeignKeySide::Child && link.foreign_key == id)
+        else {
+            // The key is not enforced yet.
+            return Ok(vec![true; keys.len()]);
+        };
+        let (encoder, mut locks, mut lookups) = (link.encoder()?, Vec::new(), Vec::new());
+        for values in keys {
+            let mut key = Vec::new();
+            encoder.encode_values(values, None, &mut key)?;
+            let mut lookup = key.clone();
+            link.to_lookup_key(&mut lookup);
+            locks.push(Bytes::from(if link.is_exact() { lookup.clone() } else { key }));
+            lookups.push(lookup);
+        }
+        locks.sort_unstable();
+        locks.dedup();
+        let parents = lock_parents(txn, &locks, options).await?;
+        let (ts, mut found) = (txn.store().timestamp().await?, Vec::with_capacity(keys.len()));
+        let first_key = ScanOptions {
+            key_only: true,
+            limit: 1,
+            ..ScanOptions::default()
+        };
+        for lookup in lookups {
+            found.push(if link.is_exact() {
+                let at = locks.binary_search_by(|key| key[..].cmp(&lookup));
+                at.is_ok_and(|at| parents[at].is_some())
+            } else {
+                let mut scan = txn.scan_at(KeyRange::prefix(&lookup), ts, first_key)?;
+                let mut batch = KvBatch::new();
+                scan.next_batch(&mut batch).await? && !batch.is_empty()
+            });
+        }
+        Ok(found)
+    }
+}

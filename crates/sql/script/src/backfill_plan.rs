@@ -1,0 +1,428 @@
+//! Decides whether DML gives the same result in batches, and how the batches find their rows.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use ilmenite_catalog::{ColumnInfo, ReferentialAction, SchemaView, TableRef};
+use ilmenite_codec::key::record_range;
+use ilmenite_error::{Error, Result};
+use ilmenite_executor::scans_of;
+use ilmenite_expr::Expr as PlannedExpr;
+use ilmenite_parser::Batch;
+use ilmenite_parser::sql::{self, Expr, IndexHint, IndexHintKind, NamedTable, walk_expressions};
+use ilmenite_plan::traversal::visit;
+use ilmenite_plan::{
+    AccessPath, InsertPlan, InsertSource, JoinMethod, Node, NodeKind, PlannedStatement, PlannedStatementKind,
+    ResolvedTable, TableScan, TargetTable,
+};
+use ilmenite_planner::PlanMode;
+use ilmenite_session::SessionContext;
+use ilmenite_session::statement::{StatementTables, eval_context, plan};
+use ilmenite_store::KeyRange;
+use ilmenite_table::{HandleMaker, Partitioner, referenced_columns};
+use ilmenite_types::{FieldFlags, FieldType};
+
+use crate::refused;
+
+pub struct BackfillPlan {
+    pub database: Arc<str>,
+    pub table: TableRef,
+    pub kind: BackfillKind,
+    /// The estimated number of rows that the batches process.
+    pub rows: f64,
+    /// The statement of a batch. An UPDATE or DELETE has hints that make it start with the keys of its table.
+    pub(crate) statement: sql::Statement,
+    /// The record keys that can match, for each partition in key order.
+    pub(crate) ranges: Vec<KeyRange>,
+    /// The types of an INSERT's query, in which its selection is stored.
+    pub(crate) source_types: Vec<FieldType>,
+    uses_temporary_table: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BackfillKind {
+    /// The batches read consecutive ranges of the table.
+    Ranges,
+    /// An index selects the rows to change, before the first batch.
+    Indexed,
+    /// The statement has subqueries or joins. They select the rows to change, and are read at that snapshot.
+    Joined,
+    /// The rows of a query are selected, and then inserted.
+    Insert,
+}
+
+/// A plan, or the reason why the result would depend on the batches.
+pub(crate) type Batching = std::result::Result<BackfillPlan, String>;
+
+async fn planned(ctx: &mut SessionContext, statement: &sql::Statement) -> Result<PlannedStatement> {
+    let planning = async {
+        let tables = StatementTables::to_describe(ctx, statement).await?;
+        let (eval, read_ts) = (eval_context(ctx, true, &[]), ctx.txn.timestamp().await?);
+        plan(ctx, statement, &tables, &eval, read_ts, PlanMode::default()).await
+    };
+    let planned = planning.await;
+    ctx.txn.statement_done();
+    planned
+}
+
+fn target_scans(planned: &PlannedStatement) -> impl Iterator<Item = &TableScan> {
+    scans_of(planned)
+        .into_iter()
+        .filter(|scan| scan.raw_slot.is_some())
+}
+
+fn rows_of(planned: &PlannedStatement) -> f64 {
+    let scanned = target_scans(planned).map(|scan| {
+        scan.scan_rows
+            .min(scan.limit.map_or(f64::MAX, |limit| limit as f64))
+    });
+    scanned
+        .sum::<f64>()
+        .max(planned.input().map_or(0.0, |input| input.rows))
+}
+
+/// Returns the estimated number of rows that DML would lock or insert as one transaction.
+pub(crate) async fn estimated_rows(ctx: &mut SessionContext, statement: &sql::Statement) -> Result<f64> {
+    Ok(rows_of(&planned(ctx, statement).await?))
+}
+
+/// Returns the clause that depends on the order of all rows, if the statement has one.
+fn ordering_clause(statement: &sql::Statement) -> Option<&'static str> {
+    let (is_ordered, is_limited) = match statement {
+        sql::Statement::Update(it) => (!it.order_by.is_empty(), it.limit.is_some()),
+        sql::Statement::Delete(it) => (!it.order_by.is_empty(), it.limit.is_some()),
+        _ => return None,
+    };
+    let limit = is_limited.then_some("its LIMIT would apply to each batch");
+    limit.or(is_ordered.then_some("its ORDER BY would apply within each batch"))
+}
+
+fn carries_state(statement: &sql::Statement) -> Option<&'static str> {
+    let mut reason = None;
+    walk_expressions(statement, &mut |expr| {
+        match expr {
+            Expr::Assign { .. } => {
+                reason = Some("it assigns a variable, whose value would depend on the order of the rows")
+            }
+            Expr::Function(call) if call.name.eq_ignore_ascii_case("RAND") && !call.args.is_empty() => {
+                reason = Some("RAND with a seed would restart in each batch");
+            }
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    });
+    reason
+}
+
+/// Returns a column of the row's key or partition that the assignments can change.
+pub fn moving_column<'t>(table: &'t TableRef, assigned: &[usize]) -> Result<Option<&'t ColumnInfo>> {
+    let mut placing = match HandleMaker::new(table)? {
+        HandleMaker::Column(at) => vec![at],
+        HandleMaker::Columns(positions, _) => positions,
+        HandleMaker::Generated(_) => Vec::new(),
+    };
+    placing.extend(
+        Partitioner::for_table(table)?
+            .iter()
+            .flat_map(|partitions| partitions.columns()),
+    );
+    let mut columns = placing.into_iter().map(|at| &table.columns[at]);
+    Ok(columns
+        .find(|column| assigned.contains(&column.offset) || (column.is_generated() && !assigned.is_empty())))
+}
+
+/// Returns whether the foreign keys' actions for a change of `table` can update other rows of that table. The change is a
+/// deletion if no column is `assigned`.
+fn cascades_back(view: &SchemaView, table: &TableRef, assigned: &[usize]) -> bool {
+    let (mut pending, mut visited) = (vec![(table, assigned.is_empty(), true)], BTreeSet::new());
+    while let Some((parent, is_deleted, is_first)) = pending.pop() {
+        for key in &parent.foreign_keys.referred_by {
+            let action = if is_deleted { key.on_delete } else { key.on_update };
+            let is_changed =
+                is_deleted || !is_first || referenced_columns(parent, key).any(|at| assigned.contains(&at));
+            let child = view
+                .table_by_id(key.child.table)
+                .filter(|_| is_changed && action.changes_rows());
+            let deletes_child = is_deleted && action == ReferentialAction::Cascade;
+            match child {
+                Some(child) if child.id == table.id && !deletes_child => return true,
+                Some(child) if visited.insert((child.id, deletes_child)) => {
+                    pending.push((child, deletes_child, false))
+                }
+                _ => {}
+            }
+        }
+    }
+    false
+}
+
+/// Returns whether the search for a statement's rows could have another result or an effect if it is repeated.
+fn is_search_volatile(planned: &PlannedStatement, rows: &Node) -> bool {
+    let mut is_volatile = planned.subqueries().iter().any(|subquery| subquery.volatile);
+    visit(rows, &mut |node| {
+        is_volatile |= node.exprs().into_iter().any(PlannedExpr::is_volatile)
+    });
+    is_volatile
+}
+
+/// Returns whether a plan starts with its target's record keys, so that restricting those restricts its work.
+fn is_led_by_target(rows: &Node) -> bool {
+    match &rows.kind {
+        NodeKind::Empty => true,
+        NodeKind::Table(scan) => scan.raw_slot.is_some() && matches!(scan.path, AccessPath::Table { .. }),
+        NodeKind::Filter { input, .. } | NodeKind::Project { input, .. } | NodeKind::Cut { input, .. } => {
+            is_led_by_target(input)
+        }
+        NodeKind::SemiJoin(join) => is_led_by_target(&join.input),
+        NodeKind::Join(join) => {
+            !matches!(join.method, JoinMethod::Merge { .. }) && is_led_by_target(&join.left)
+        }
+        _ => false,
+    }
+}
+
+fn find_alias<'t>(table: &'t mut sql::TableRef, alias: &str) -> Option<&'t mut NamedTable> {
+    match table {
+        sql::TableRef::Named(named) => {
+            let is_called = named
+                .alias
+                .as_ref()
+                .unwrap_or(&named.name.name)
+                .eq_ignore_ascii_case(alias);
+            is_called.then_some(named)
+        }
+        sql::TableRef::Join(join) => {
+            let sql::Join { left, right, .. } = &mut **join;
+            find_alias(left, alias).or_else(|| find_alias(right, alias))
+        }
+        _ => None,
+    }
+}
+
+/// Adds the hints with which a batch starts at the record keys of `table`, which the statement calls `alias`. Returns
+/// `None` unless the statement names that table itself.
+fn with_hints(
+    ctx: &SessionContext,
+    statement: &sql::Statement,
+    table: &TableRef,
+    alias: &str,
+) -> Option<sql::Statement> {
+    let mut statement = statement.clone();
+    let (tables, hints) = match &mut statement {
+        sql::Statement::Update(it) => (&mut it.tables, &mut it.hints),
+        sql::Statement::Delete(it) => (&mut it.tables, &mut it.hints),
+        _ => return None,
+    };
+    let is_join = !matches!(tables[..], [sql::TableRef::Named(_)]);
+    let named = tables.iter_mut().find_map(|table| find_alias(table, alias))?;
+    let view = ctx.schema();
+    view.table(ctx.database_of(&named.name).ok()?, &named.name.name)
+        .filter(|named| named.id == table.id)?;
+    let key = table.has_clustered_key().then(|| "PRIMARY".to_owned());
+    named.index_hints = vec![IndexHint {
+        kind: if key.is_some() {
+            IndexHintKind::Force
+        } else {
+            IndexHintKind::Use
+        },
+        scope: None,
+        indexes: Vec::from_iter(key),
+    }];
+    *hints = vec!["NO_MERGE_JOIN() NO_INDEX_MERGE()".to_owned()];
+    if is_join {
+        hints.push(format!("LEADING(`{alias}`)"));
+    }
+    Some(statement)
+}
+
+impl BackfillPlan {
+    pub async fn for_batch(ctx: &mut SessionContext, batch: &Batch) -> Result<BackfillPlan> {
+        let plan = BackfillPlan::new(ctx, &batch.statement).await?;
+        let plan =
+            plan.map_err(|reason| refused(format!("the statement cannot run in batches, because {reason}")))?;
+        let is_unknown = |name: &&String| {
+            // In TiDB's BATCH, the column of an INSERT or a join can belong to another table.
+            matches!(plan.kind, BackfillKind::Ranges | BackfillKind::Indexed)
+                && !name.eq_ignore_ascii_case("_tidb_rowid")
+                && plan.table.column(&name.to_lowercase()).is_none()
+        };
+        match batch.column.as_ref().filter(is_unknown) {
+            Some(name) => Err(Error::unknown_column(name, "BATCH ON")),
+            None => Ok(plan),
+        }
+    }
+
+    pub(crate) async fn new(ctx: &mut SessionContext, statement: &sql::Statement) -> Result<Batching> {
+        if let Some(reason) = carries_state(statement).or(ordering_clause(statement)) {
+            return Ok(Err(reason.into()));
+        }
+        let whole = planned(ctx, statement).await?;
+        ctx.vars.guards.check(&whole)?;
+        if whole.has_locking_reads {
+            return Ok(Err("the locks of its subqueries would end with each batch".into()));
+        }
+        let (targets, assigned) = match &whole.kind {
+            PlannedStatementKind::Insert(plan) => {
+                return Ok(BackfillPlan::of_insert(ctx, statement, &whole, plan));
+            }
+            PlannedStatementKind::Update(plan) => (
+                &plan.targets,
+                Vec::from_iter(plan.assignments.iter().map(|it| it.column)),
+            ),
+            PlannedStatementKind::Delete(plan) => (&plan.targets, Vec::new()),
+            PlannedStatementKind::Query { .. } => return Ok(Err("it changes no rows".into())),
+        };
+        let [TargetTable { table: target, .. }] = &targets[..] else {
+            return Ok(Err("it changes several tables".into()));
+        };
+        if let Some(column) = moving_column(&target.info, &assigned)? {
+            return Ok(Err(format!(
+                "changing {} would move rows into later batches",
+                column.name
+            )));
+        } else if cascades_back(&ctx.schema(), &target.info, &assigned) {
+            return Ok(Err(
+                "a foreign key's SET NULL or CASCADE would update the rows of later batches".into(),
+            ));
+        }
+        match BackfillPlan::of_table(ctx, statement, &whole, target) {
+            Ok(plan) => plan.with_access(ctx, &whole).await,
+            refusal => Ok(refusal),
+        }
+    }
+
+    fn of_table(
+        ctx: &SessionContext,
+        statement: &sql::Statement,
+        whole: &PlannedStatement,
+        target: &ResolvedTable,
+    ) -> Batching {
+        let table = &target.info;
+        if ctx.temp_tables.has(table.id) || table.ends_with_transaction {
+            return Err("its target is a temporary table".into());
+        }
+        Ok(BackfillPlan {
+            database: target.database.clone(),
+            table: table.clone(),
+            kind: BackfillKind::Ranges,
+            rows: rows_of(whole),
+            statement: statement.clone(),
+            ranges: Vec::new(),
+            source_types: Vec::new(),
+            uses_temporary_table: scans_of(whole)
+                .iter()
+                .any(|scan| ctx.temp_tables.has(scan.table.id)),
+        })
+    }
+
+    fn of_insert(
+        ctx: &SessionContext,
+        statement: &sql::Statement,
+        whole: &PlannedStatement,
+        insert: &InsertPlan,
+    ) -> Batching {
+        let InsertSource::Query(query) = &insert.source else {
+            return Err("it inserts a list of values".into());
+        };
+        let mut columns = insert.table.info.columns.iter();
+        let has_counter = columns.any(|column| column.field_type.flags.has(FieldFlags::AUTO_INCREMENT));
+        let mut updates = insert.on_duplicate.iter().flat_map(|update| &update.assignments);
+        if whole.calls_stored_functions() || insert.triggers_assign_variables {
+            return Err("its stored programs could observe the rows that it has inserted".into());
+        } else if has_counter && (insert.ignore || insert.on_duplicate.is_some()) {
+            return Err("its duplicates would leave other gaps in the AUTO_INCREMENT values".into());
+        } else if !insert.subqueries.is_empty() && updates.next().is_some() {
+            return Err("the subqueries of its updates would see the earlier batches".into());
+        }
+        Ok(BackfillPlan {
+            kind: BackfillKind::Insert,
+            source_types: query
+                .columns
+                .iter()
+                .map(|column| column.field_type.clone())
+                .collect(),
+            ..BackfillPlan::of_table(ctx, statement, whole, &insert.table)?
+        })
+    }
+
+    /// Chooses how the batches of an UPDATE or DELETE find their rows.
+    async fn with_access(mut self, ctx: &mut SessionContext, whole: &PlannedStatement) -> Result<Batching> {
+        let (scans, Some(rows)) = (Vec::from_iter(target_scans(whole)), whole.input()) else {
+            return Err(Error::bug("an UPDATE or DELETE has no input"));
+        };
+        let Some(scan) = scans.first() else {
+            // The condition is never true.
+            return Ok(Ok(self));
+        };
+        let Some(statement) = with_hints(ctx, &self.statement, &self.table, &scan.alias) else {
+            return Ok(Err("its target is a view".into()));
+        };
+        if !planned(ctx, &statement)
+            .await?
+            .input()
+            .is_some_and(is_led_by_target)
+        {
+            return Ok(Err(format!(
+                "its joins cannot start with {}; write that table first",
+                scan.alias
+            )));
+        }
+        let reads_others = !whole.subqueries().is_empty() || scans_of(whole).len() > scans.len();
+        let ranges = match scans.len() {
+            1 => key_ranges(ctx, scan)?,
+            _ => None,
+        };
+        self.kind = match (reads_others, is_search_volatile(whole, rows)) {
+            (true, true) => {
+                return Ok(Err(
+                    "it would evaluate its volatile conditions or subqueries twice".into(),
+                ));
+            }
+            (true, false) => BackfillKind::Joined,
+            (false, false) if ranges.is_none() => BackfillKind::Indexed,
+            (false, _) => BackfillKind::Ranges,
+        };
+        (self.statement, self.ranges) = (statement, ranges.unwrap_or_else(|| all_rows(&self.table)));
+        Ok(Ok(self))
+    }
+
+    /// Fails if the statement needs the present session.
+    pub fn check_no_temporary_table(&self) -> Result<()> {
+        match self.uses_temporary_table {
+            true => Err(refused(
+                "BATCH runs in a session of its own, so it cannot read a temporary table",
+            )),
+            false => Ok(()),
+        }
+    }
+}
+
+/// Returns the record keys of each partition, in key order.
+fn all_rows(table: &TableRef) -> Vec<KeyRange> {
+    let ranges = BTreeSet::from_iter(table.physical_ids())
+        .into_iter()
+        .map(record_range);
+    ranges.map(|(start, end)| KeyRange::new(start, end)).collect()
+}
+
+/// Returns the record keys that can match, for each partition in key order, unless the scan reads scattered rows.
+fn key_ranges(ctx: &SessionContext, scan: &TableScan) -> Result<Option<Vec<KeyRange>>> {
+    if !matches!(scan.path, AccessPath::Table { .. }) {
+        return Ok(None);
+    }
+    let mut whole = all_rows(&scan.table);
+    let has_plain_bounds =
+        scan.partitions.is_none() && scan.skip.is_none() && scan.readers.bound_subqueries.is_empty();
+    if let (AccessPath::Table { bounds, .. }, [hull], true) = (&scan.path, &mut whole[..], has_plain_bounds) {
+        let ranges = scan.readers.ranges(bounds, &[], &eval_context(ctx, true, &[]))?;
+        let [range] = &ranges[..] else {
+            return Ok(ranges.is_empty().then(Vec::new));
+        };
+        hull.start = range.start.clone().into();
+        if !range.end.is_empty() {
+            hull.end = range.end.clone().into();
+        }
+    }
+    Ok(Some(whole))
+}

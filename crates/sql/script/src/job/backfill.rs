@@ -1,0 +1,375 @@
+//! Runs DML as a series of transactions, over consecutive ranges of the table's keys or of the statement's selection.
+//!
+//! A batch runs under READ COMMITTED, and waits for no lock unless it has a single row. It therefore never holds a
+//! lock while it waits for an application's transaction. A batch that meets a lock or takes too long is halved.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use ilmenite_catalog::{TableId, TableInfo};
+use ilmenite_error::{Error, Result, code};
+use ilmenite_executor::{BackfillBatch, BatchInput, PinnedTables};
+use ilmenite_parser::{ParsedStatement, Statement, sql};
+use ilmenite_store::{KeyRange, KvBatch, ScanOptions, Timestamp};
+use ilmenite_table::{ByteRateLimiter, count_row_moves};
+use ilmenite_types::FieldType;
+use serde::{Deserialize, Serialize};
+
+use super::batch_size::BatchSize;
+use super::{Runner, failpoint, is_lock_conflict};
+use crate::backfill_plan::{BackfillKind, BackfillPlan};
+use crate::refused;
+
+/// The position of a backfill.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct BackfillCursor {
+    /// The table's id and its highest partition id.
+    layout: (TableId, Option<TableId>),
+    /// The partitions that the table has had since the start.
+    #[serde(default)]
+    partitions: Vec<TableId>,
+    /// The table's `count_row_moves` at the start.
+    #[serde(default)]
+    row_moves: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    selection: Option<Selection>,
+    /// The remaining keys of the present partition. They end with its last row at the start, so that the backfill ends
+    /// although rows arrive. With a selection, the range starts at its next item.
+    rest: KeyRange,
+    /// The end of the present partition's keys.
+    partition_end: Bytes,
+    /// The value of NOW() in all batches, in microseconds.
+    now_micros: i64,
+    scanned_rows: u64,
+    /// The job's count of changed rows before the first batch.
+    earlier_rows: u64,
+}
+
+/// The input that was stored in the journal before the first batch.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct Selection {
+    snapshot: Timestamp,
+    rows: u64,
+    /// See `BackfillPlan::source_types`.
+    types: Vec<FieldType>,
+}
+
+impl BackfillCursor {
+    pub(super) fn now_micros(&self) -> i64 {
+        self.now_micros
+    }
+
+    /// Fails if a schema change may have given the table's rows other keys. Adding or dropping partitions does not.
+    fn follow(&mut self, table: &TableInfo) -> Result<()> {
+        let ids = Vec::from_iter(table.physical_ids());
+        let has_new = ids.iter().max() > self.layout.1.as_ref();
+        let has_lost = self.partitions.is_empty() || !self.partitions.iter().all(|id| ids.contains(id));
+        let has_exchanged = !self.partitions.is_empty() && !ids.iter().all(|id| self.partitions.contains(id));
+        if table.id != self.layout.0 || (has_lost && (has_new || has_exchanged)) {
+            return Err(cannot_continue(format_args!(
+                "another statement has replaced or repartitioned {}",
+                table.name
+            )));
+        }
+        (self.layout.1, self.partitions) = (ids.iter().max().copied(), ids);
+        Ok(())
+    }
+}
+
+/// Some consecutive rows.
+#[derive(Default)]
+struct ScannedRows {
+    count: usize,
+    bytes: usize,
+    /// The key that follows the last row.
+    end: Vec<u8>,
+}
+
+fn as_parsed(statement: &sql::Statement, original: &ParsedStatement) -> ParsedStatement {
+    ParsedStatement {
+        statement: Statement::Query(Box::new(statement.clone())),
+        warnings: Vec::new(),
+        ..original.clone()
+    }
+}
+
+impl Runner {
+    /// Runs or continues a backfill of `statement`, which is a part of `parsed`, with batches of at most `max_rows`. It
+    /// stores no checkpoint after the last batch.
+    pub(super) async fn backfill(
+        &mut self,
+        parsed: &ParsedStatement,
+        statement: &sql::Statement,
+        plan: BackfillPlan,
+        max_rows: usize,
+    ) -> Result<()> {
+        let mut cursor = match self.checkpoint.backfill.clone() {
+            Some(cursor) => cursor,
+            None => Box::pin(self.begin_backfill(&as_parsed(statement, parsed), &plan)).await?,
+        };
+        cursor.follow(&plan.table)?;
+        if cursor
+            .selection
+            .as_ref()
+            .is_some_and(|selection| selection.types != plan.source_types)
+        {
+            return Err(cannot_continue("the columns that it reads have changed"));
+        }
+        let (batch, limiter) = (as_parsed(&plan.statement, parsed), ByteRateLimiter::default());
+        let (mut size, mut blocked_since) = (BatchSize::new(max_rows), None);
+        limiter.set_rate(self.task.job.reorg.max_write_speed);
+        while let Some((input, next)) = self.next_batch(&mut cursor, &plan, size.rows, &limiter).await? {
+            let began = Instant::now();
+            match self.run_batch(&batch, &plan, (input, next), size.rows == 1).await {
+                Ok(next) => {
+                    size.adapt(began.elapsed());
+                    (cursor, blocked_since) = (next, None);
+                }
+                Err(error) if size.rows > 1 && (is_lock_conflict(&error) || is_too_large(&error)) => {
+                    size.rows /= 2
+                }
+                Err(error) if is_lock_conflict(&error) => {
+                    self.wait_to_retry(&mut blocked_since, error).await?
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        self.check_no_row_moved(&cursor, &plan).await?;
+        self.recorder()?.batch_plan = None;
+        if let Some(selection) = &cursor.selection {
+            // A run that continues from the last batch finds no items left, as it would otherwise.
+            self.task.journal.end_selection(selection.snapshot).await?;
+        }
+        self.checkpoint.backfill = None;
+        self.session.row_count = (self.state.rows - cursor.earlier_rows) as i64;
+        Ok(())
+    }
+
+    async fn begin_backfill(
+        &mut self,
+        statement: &ParsedStatement,
+        plan: &BackfillPlan,
+    ) -> Result<BackfillCursor> {
+        let mut cursor = BackfillCursor {
+            layout: (plan.table.id, plan.table.physical_ids().max()),
+            partitions: plan.table.physical_ids().collect(),
+            row_moves: Some(count_row_moves(&self.session.engine.store, &plan.table).await?),
+            selection: None,
+            rest: KeyRange::default(),
+            partition_end: Bytes::new(),
+            now_micros: self.statement_time(),
+            scanned_rows: 0,
+            earlier_rows: self.state.rows,
+        };
+        if plan.kind == BackfillKind::Ranges {
+            return Ok(cursor);
+        }
+        let (journal, catalog) = (self.task.journal.clone(), self.session.engine.catalog.clone());
+        let (snapshot, (sender, mut receiver)) =
+            (journal.begin_selection().await?, tokio::sync::mpsc::channel(1));
+        let selecting = async {
+            let input = (BatchInput::Selection(sender), Some(snapshot));
+            let executed = self
+                .execute_batch(statement, input, cursor.now_micros, true)
+                .await;
+            self.recorder()?.batch_plan = None;
+            self.session.txn.rollback().await?;
+            executed
+        };
+        let storing = async move {
+            let mut rows = 0;
+            while let Some(items) = receiver.recv().await {
+                failpoint("script::selection::before")?;
+                rows += items.len() as u64;
+                journal.add_selected(&catalog, snapshot, items).await?;
+            }
+            Ok::<_, Error>(rows)
+        };
+        let (selected, stored) = tokio::join!(selecting, storing);
+        let (rows, types) = (stored?, plan.source_types.clone());
+        selected?;
+        if plan.kind != BackfillKind::Joined {
+            self.task.journal.release_snapshot().await?;
+        }
+        cursor.selection = Some(Selection {
+            snapshot,
+            rows,
+            types,
+        });
+        Ok(cursor)
+    }
+
+    /// Returns the input of the next batch and the cursor after it, or `None` at the end.
+    async fn next_batch(
+        &mut self,
+        cursor: &mut BackfillCursor,
+        plan: &BackfillPlan,
+        size: usize,
+        limiter: &ByteRateLimiter,
+    ) -> Result<Option<(BatchInput, BackfillCursor)>> {
+        let (input, rows) = if let Some(selection) = &cursor.selection {
+            let items = self
+                .task
+                .journal
+                .selected(selection.snapshot, &cursor.rest.start, size)
+                .await?;
+            let Some((last, _)) = items.last() else {
+                return Ok(None);
+            };
+            let rows = ScannedRows {
+                count: items.len(),
+                bytes: self.selected_bytes(&items, plan).await?,
+                end: [&last[..], &[0]].concat(),
+            };
+            (BatchInput::Selected(items), rows)
+        } else if self.enter_partition(cursor, plan).await? {
+            let mut rows = self.scan(cursor.rest.clone(), size, false).await?;
+            if rows.count < size {
+                rows.end = cursor.rest.end.to_vec();
+            }
+            (
+                BatchInput::Range(KeyRange::new(cursor.rest.start.clone(), rows.end.clone())),
+                rows,
+            )
+        } else {
+            return Ok(None);
+        };
+        self.throttle(limiter, rows.bytes).await?;
+        let mut next = cursor.clone();
+        (next.rest.start, next.scanned_rows) = (rows.end.into(), next.scanned_rows + rows.count as u64);
+        Ok(Some((input, next)))
+    }
+
+    /// Returns the size of the selected rows, if the speed limit needs it.
+    async fn selected_bytes(&self, items: &[(Bytes, Bytes)], plan: &BackfillPlan) -> Result<usize> {
+        let own: usize = items.iter().map(|(key, values)| key.len() + values.len()).sum();
+        if plan.kind == BackfillKind::Insert || self.task.job.reorg.max_write_speed == 0 {
+            return Ok(own);
+        }
+        let (store, keys) = (
+            &self.session.engine.store,
+            Vec::from_iter(items.iter().map(|(key, _)| key.clone())),
+        );
+        let rows = store.batch_get(&keys, store.timestamp().await?).await?;
+        Ok(own + rows.iter().flatten().map(Bytes::len).sum::<usize>())
+    }
+
+    /// Moves the cursor to the next partition with rows if it has no keys left. Returns `false` at the end.
+    async fn enter_partition(&mut self, cursor: &mut BackfillCursor, plan: &BackfillPlan) -> Result<bool> {
+        while cursor.rest.start >= cursor.rest.end {
+            let mut ranges = plan.ranges.iter();
+            let Some(range) =
+                ranges.find(|range| range.start >= cursor.partition_end && range.start < range.end)
+            else {
+                return Ok(false);
+            };
+            let last = self.scan(range.clone(), 1, true).await?;
+            (cursor.rest, cursor.partition_end) =
+                (KeyRange::new(range.start.clone(), last.end), range.end.clone());
+        }
+        Ok(true)
+    }
+
+    async fn scan(&self, range: KeyRange, limit: usize, reverse: bool) -> Result<ScannedRows> {
+        let options = ScanOptions {
+            reverse,
+            limit,
+            first_pairs: limit.min(1024),
+            // Only the speed limit needs the size of the rows.
+            key_only: self.task.job.reorg.max_write_speed == 0,
+            ..ScanOptions::default()
+        };
+        let store = &self.session.engine.store;
+        self.until_stopped(async {
+            let mut scan = store.scan(range, store.timestamp().await?, options)?;
+            let (mut batch, mut rows) = (KvBatch::new(), ScannedRows::default());
+            while scan.next_batch(&mut batch).await? {
+                for (key, value) in batch.iter() {
+                    (rows.count, rows.bytes) = (rows.count + 1, rows.bytes + key.len() + value.len());
+                    rows.end.clear();
+                    rows.end.extend(key.iter().chain(&[0]));
+                }
+            }
+            Ok(rows)
+        })
+        .await
+    }
+
+    /// Runs a statement on `input` in a new transaction, which the caller must end.
+    async fn execute_batch(
+        &mut self,
+        statement: &ParsedStatement,
+        (input, snapshot): (BatchInput, Option<Timestamp>),
+        now_micros: i64,
+        waits: bool,
+    ) -> Result<u64> {
+        let shared = Default::default();
+        self.recorder()?.batch = Some(Arc::new(BackfillBatch {
+            input,
+            snapshot,
+            shared,
+        }));
+        let own = self.session.vars.clone();
+        self.session.vars.for_batch(now_micros as f64 / 1e6, waits);
+        self.session.vars.allow_unsafe_updates();
+        let executed = self.execute_uncommitted(statement).await;
+        self.session.vars = own;
+        self.recorder()?.batch = None;
+        executed
+    }
+
+    /// Runs one batch, and commits it together with the cursor `next`, which it returns.
+    async fn run_batch(
+        &mut self,
+        batch: &ParsedStatement,
+        plan: &BackfillPlan,
+        (input, mut next): (BatchInput, BackfillCursor),
+        waits: bool,
+    ) -> Result<BackfillCursor> {
+        let selection = next.selection.as_ref();
+        let snapshot = selection
+            .filter(|_| plan.kind == BackfillKind::Joined)
+            .map(|selection| selection.snapshot);
+        let total = selection.map_or(plan.rows, |selection| selection.rows as f64);
+        let share = next.scanned_rows as f64 / total.max(next.scanned_rows as f64 + 1.0);
+        let result = async {
+            let rows = self
+                .execute_batch(batch, (input, snapshot), next.now_micros, waits)
+                .await?;
+            let table = self.session.txn.pinned(plan.table.id);
+            let replaced =
+                || cannot_continue(format_args!("another statement has replaced {}", plan.table.name));
+            next.follow(&*table.ok_or_else(replaced)?)?;
+            self.check_no_row_moved(&next, plan).await?;
+            let mut checkpoint = self.checkpoint.clone();
+            checkpoint.backfill = Some(next.clone());
+            self.commit(checkpoint, rows, Some(share)).await
+        };
+        let result = result.await;
+        self.end_transaction(result).await.map(|()| next)
+    }
+
+    /// Fails if a row may have crossed the position, because it would be changed twice or never.
+    async fn check_no_row_moved(&self, cursor: &BackfillCursor, plan: &BackfillPlan) -> Result<()> {
+        let Some(at_start) = cursor.row_moves.filter(|_| plan.kind != BackfillKind::Insert) else {
+            return Ok(());
+        };
+        if count_row_moves(&self.session.engine.store, &plan.table).await? == at_start {
+            return Ok(());
+        }
+        Err(cannot_continue(format_args!(
+            "an application or a trigger moves rows of {} to other keys or partitions; run it while no rows move, or as \
+             a plain statement",
+            plan.table.name
+        )))
+    }
+}
+
+fn is_too_large(error: &Error) -> bool {
+    matches!(error.code, code::query_memory_exceeded | code::entry_too_large)
+}
+
+fn cannot_continue(reason: impl std::fmt::Display) -> Error {
+    refused(format!("the backfill cannot continue, because {reason}"))
+}

@@ -1,0 +1,220 @@
+//! Converts journaled rows to the present definition of their table, which may have changed since.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ilmenite_catalog::{ColumnInfo, TableInfo, TableRef};
+use ilmenite_codec::key::{decode_record_handle, decode_table_id, record_key};
+use ilmenite_codec::row::RowDecoder;
+use ilmenite_ddl::RowChanges;
+use ilmenite_error::{Error, Result};
+use ilmenite_session::journal::decode_image;
+use ilmenite_table::{
+    HandleMaker, Partitioner, TableWriter, convert_to_column, handle_layout, is_same_value, missing_value,
+    row_column,
+};
+use ilmenite_types::{Datum, FieldType};
+
+use super::row_change::{Change, Origin, RecordedRow};
+use crate::refused;
+
+/// The origin of a present column's values in the recorded rows.
+enum Source {
+    /// A position in the decoded row, and its type if the value must be converted.
+    Recorded(usize, Option<FieldType>),
+    /// The value of a column that was added later, or NULL for a generated one.
+    Constant(Datum),
+}
+
+pub(super) struct Projection {
+    table: TableRef,
+    decoder: RowDecoder,
+    sources: Vec<Source>,
+    /// The position and the name of each recorded column that has been dropped but could return, with its job.
+    dropped: Vec<(usize, String, i64)>,
+    /// The means to compute the rows' handles, if the recorded ones no longer apply.
+    new_handles: Option<HandleMaker>,
+    partitioner: Option<Arc<Partitioner>>,
+    has_retained_values: bool,
+}
+
+/// Returns whether a value of `recorded` is valid in `present`, unless it is NULL.
+fn has_same_type(recorded: &ColumnInfo, present: &ColumnInfo) -> bool {
+    let (a, b) = (&recorded.field_type, &present.field_type);
+    (a.tp, a.decimal, a.collation, a.is_unsigned(), &a.elems)
+        == (b.tp, b.decimal, b.collation, b.is_unsigned(), &b.elems)
+        && (a.flen <= b.flen || a.is_integer())
+}
+
+fn changed_since(table: &TableInfo, what: impl std::fmt::Display) -> Error {
+    refused(format!(
+        "cannot restore the rows of table {}, because {what}; undo that change first",
+        table.name
+    ))
+}
+
+impl Projection {
+    pub(super) fn new(recorded: &TableInfo, table: &TableRef) -> Result<Projection> {
+        // A rollback can bring back a column that the job had dropped before it recorded the rows.
+        let retained = recorded
+            .kept_columns
+            .iter()
+            .filter(|kept| !kept.is_converted && !kept.is_pending);
+        let stored = recorded.public_columns().chain(retained.map(|kept| &kept.column));
+        let stored = Vec::from_iter(stored.filter(|column| !column.is_virtual()));
+        let source = |column: &ColumnInfo| {
+            Ok(
+                match stored.iter().position(|old| old.lineage() == column.lineage()) {
+                    _ if column.is_generated() => Source::Constant(Datum::Null),
+                    Some(at) => Source::Recorded(
+                        at,
+                        (!has_same_type(stored[at], column)).then(|| stored[at].field_type.clone()),
+                    ),
+                    None => Source::Constant(missing_value(column)?),
+                },
+            )
+        };
+        let dropped = table
+            .kept_columns
+            .iter()
+            .filter(|kept| !kept.is_converted && !kept.is_pending);
+        let dropped = dropped.filter_map(|kept| {
+            let at = stored
+                .iter()
+                .position(|old| old.lineage() == kept.column.lineage() && !old.is_generated())?;
+            Some((at, kept.column.name.original.clone(), kept.job))
+        });
+        let has_same_handles = match (table.has_clustered_key(), recorded.has_clustered_key()) {
+            (true, _) => table.id == recorded.id && recorded.has_clustered_key(),
+            (false, false) if table.has_common_row_ids() == recorded.has_common_row_ids() => true,
+            (false, _) => return Err(changed_since(table, "it has lost its primary key")),
+        };
+        let columns = stored
+            .iter()
+            .map(|column| row_column(column))
+            .collect::<Result<Vec<_>, _>>()?;
+        Ok(Projection {
+            decoder: RowDecoder::new(&columns, &handle_layout(recorded)?)?,
+            sources: table.public_columns().map(source).collect::<Result<_>>()?,
+            dropped: dropped.collect(),
+            new_handles: (!has_same_handles).then(|| HandleMaker::new(table)).transpose()?,
+            partitioner: Partitioner::for_table(table)?,
+            has_retained_values: !recorded.kept_columns.is_empty(),
+            table: table.clone(),
+        })
+    }
+
+    pub(super) fn table(&self) -> &TableRef {
+        &self.table
+    }
+
+    pub(super) fn rows(&self, entry: RowChanges, writer: &TableWriter) -> Result<Vec<RecordedRow>> {
+        let mut rows = Vec::with_capacity(entry.rows.len());
+        for row in entry.rows {
+            let decoded = |image: &Option<Bytes>| {
+                image
+                    .as_ref()
+                    .map(|image| decode_image(&self.decoder, &row.key, image))
+                    .transpose()
+            };
+            let change = self.change(decoded(&row.old)?, decoded(&row.new)?, entry.conflict.is_some())?;
+            let key = self.present_key(&row.key, &change, writer)?;
+            let origin = Origin {
+                checks_foreign_keys: entry.checks_foreign_keys,
+                // The row of an exchanged partition is in another table now.
+                row_moves: entry
+                    .row_moves
+                    .filter(|_| self.table.id != entry.table.0 || key == row.key),
+                moves_rows: entry.moves_rows,
+            };
+            rows.push(RecordedRow {
+                key,
+                change,
+                retaining_image: row.old.filter(|_| self.has_retained_values),
+                origin,
+            });
+        }
+        Ok(rows)
+    }
+
+    fn change(&self, old: Option<Vec<Datum>>, new: Option<Vec<Datum>>, is_conflict: bool) -> Result<Change> {
+        let is_changed = |at: usize| match (&old, &new) {
+            (Some(old), Some(new)) => !is_same_value(&old[at], &new[at]),
+            _ => true,
+        };
+        let is_update = old.is_some() && new.is_some();
+        if let Some((_, name, job)) = self
+            .dropped
+            .iter()
+            .find(|(at, ..)| is_update && !is_conflict && is_changed(*at))
+        {
+            return Err(changed_since(
+                &self.table,
+                format_args!("job {job} has dropped column {name}"),
+            ));
+        }
+        let project = |row: &Vec<Datum>, is_old: bool| -> Result<Vec<Datum>> {
+            let value = |(column, source): (&ColumnInfo, &Source)| {
+                let (at, value) = match source {
+                    Source::Constant(value) => return Ok(value.clone()),
+                    Source::Recorded(at, Some(from)) if !row[*at].is_null() => {
+                        (*at, convert_to_column(&row[*at], from, column))
+                    }
+                    Source::Recorded(at, _) => (*at, Some(row[*at].clone())),
+                };
+                let unfit = |what| {
+                    Err(changed_since(
+                        &self.table,
+                        format_args!("column {} has {what}", column.name),
+                    ))
+                };
+                match value {
+                    _ if !is_old || !is_changed(at) => Ok(value.unwrap_or(Datum::Null)),
+                    None => unfit("a type that an old value does not fit"),
+                    Some(Datum::Null) if column.field_type.is_not_null() => unfit("become NOT NULL"),
+                    Some(value) => Ok(value),
+                }
+            };
+            self.table
+                .public_columns()
+                .zip(&self.sources)
+                .map(value)
+                .collect()
+        };
+        Ok(Change {
+            old: old.as_ref().map(|row| project(row, true)).transpose()?,
+            new: new.as_ref().map(|row| project(row, false)).transpose()?,
+        })
+    }
+
+    /// Returns the key that a journaled row has now. A copy of the table can have changed it.
+    fn present_key(&self, key: &Bytes, change: &Change, writer: &TableWriter) -> Result<Bytes> {
+        let (partitioner, id) = (
+            self.partitioner.as_ref(),
+            decode_table_id(key).unwrap_or_default(),
+        );
+        let is_in_place = partitioner.map_or(self.table.id == id, |partitions| {
+            partitions.position_of(id).is_some()
+        });
+        if is_in_place && self.new_handles.is_none() {
+            return Ok(key.clone());
+        }
+        let mut values = change
+            .new
+            .as_ref()
+            .or(change.old.as_ref())
+            .cloned()
+            .unwrap_or_default();
+        writer.complete(None, &mut values)?;
+        writer.derive_missing(&mut values, &|_| true)?;
+        let id = match partitioner {
+            Some(partitions) => partitions.ids()[partitions.locate(&values, None)?.unwrap_or(0)],
+            None => self.table.id,
+        };
+        let handle = match &self.new_handles {
+            Some(handles) => handles.handle(&values, None, None)?,
+            None => decode_record_handle(key)?.to_owned(),
+        };
+        Ok(record_key(id, handle.as_ref()).into())
+    }
+}

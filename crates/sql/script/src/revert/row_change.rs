@@ -1,0 +1,160 @@
+//! Decides, column by column, which part of a job's change to one row can be reverted.
+
+use bytes::Bytes;
+use ilmenite_catalog::{ColumnInfo, TableInfo};
+use ilmenite_ddl::ConflictReason;
+use ilmenite_table::is_same_value;
+use ilmenite_types::{Datum, FieldFlags};
+
+/// The values of a row before and after a change, for each public column. `None` means that the row did not exist. An
+/// update has changed the columns whose values differ.
+#[derive(Clone)]
+pub(super) struct Change {
+    pub old: Option<Vec<Datum>>,
+    pub new: Option<Vec<Datum>>,
+}
+
+/// A row of the journal, in the present definition of its table.
+pub(super) struct RecordedRow {
+    pub key: Bytes,
+    pub change: Change,
+    /// The stored old row, if it has values that are retained for the undo of an earlier schema change.
+    pub retaining_image: Option<Bytes>,
+    pub origin: Origin,
+}
+
+/// See the fields of `RowChanges`.
+#[derive(Clone, Copy)]
+pub(super) struct Origin {
+    pub checks_foreign_keys: bool,
+    pub row_moves: Option<u64>,
+    pub moves_rows: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Circumstances {
+    /// Whether a missing row may exist under another key.
+    pub may_have_moved: bool,
+    /// Whether values that equal the old ones count as restored.
+    pub accepts_old_values: bool,
+    /// The reason why the row must not be written.
+    pub exclusion: Option<ConflictReason>,
+}
+
+#[derive(Default)]
+pub(super) struct Verdict {
+    /// The row to write. `Some(None)` deletes the present one.
+    pub restored: Option<Option<Vec<Datum>>>,
+    /// The part of the change that stays in effect.
+    pub conflict: Option<(Change, ConflictReason)>,
+}
+
+/// Returns whether the server sets the column in each update, so that a later value is no conflict.
+fn is_stamp(column: &ColumnInfo) -> bool {
+    column.field_type.flags.has(FieldFlags::ON_UPDATE_NOW)
+}
+
+/// Returns whether two rows have the same values in the columns that statements assign.
+fn are_equal(table: &TableInfo, a: &[Datum], b: &[Datum]) -> bool {
+    let mut assigned = table
+        .public_columns()
+        .filter(|column| !column.is_generated() && !is_stamp(column));
+    assigned.all(|column| is_same_value(&a[column.offset], &b[column.offset]))
+}
+
+impl RecordedRow {
+    /// Adds the conflict that remains of the job's later changes to the row.
+    pub(super) fn merge(&mut self, later: RecordedRow) {
+        self.origin.moves_rows |= later.origin.moves_rows;
+        let (own, Change { old, mut new }) = (&mut self.change, later.change);
+        match (&mut own.old, &own.new, old) {
+            // An application has inserted the deleted row in between, which remains the conflict.
+            (_, None, Some(_)) => return,
+            // An application has deleted the row in between.
+            (own_old, Some(_), None) => *own_old = None,
+            (_, None, None) => {}
+            (own_old, Some(own_new), Some(later_old)) => {
+                for (at, (own_new, later_old)) in own_new.iter().zip(later_old).enumerate() {
+                    let is_changed = own_old
+                        .as_ref()
+                        .is_none_or(|old| !is_same_value(&old[at], own_new));
+                    if let Some(new) = new.as_mut().filter(|_| is_changed)
+                        && (is_same_value(&new[at], &later_old) || !is_same_value(own_new, &later_old))
+                    {
+                        new[at] = own_new.clone();
+                    }
+                    if let Some(old) = own_old.as_mut().filter(|_| !is_changed) {
+                        old[at] = later_old;
+                    }
+                }
+            }
+        }
+        own.new = new;
+    }
+
+    pub(super) fn judge(
+        &self,
+        table: &TableInfo,
+        present: Option<&[Datum]>,
+        circumstances: Circumstances,
+    ) -> Verdict {
+        let Change { old, new } = &self.change;
+        let conflict = |reason| Verdict {
+            restored: None,
+            conflict: Some((self.change.clone(), reason)),
+        };
+        let is = |row: &Option<Vec<Datum>>| match (row, present) {
+            (Some(row), Some(present)) => are_equal(table, row, present),
+            (row, present) => row.is_none() && present.is_none(),
+        };
+        // After a move, one key's old and new values can belong to different rows, so only whole rows are compared.
+        let is_whole = self.origin.moves_rows;
+        let verdict = match (old, new, present) {
+            (None, None, _) => Verdict::default(),
+            (Some(_), _, _) if circumstances.accepts_old_values && is(old) => Verdict::default(),
+            (Some(old), Some(new), None) if are_equal(table, old, new) => Verdict::default(),
+            (_, Some(_), None) if circumstances.may_have_moved => conflict(ConflictReason::Moved),
+            (_, Some(_), None) if is_whole => conflict(ConflictReason::Overwritten),
+            (_, Some(_), None) => Verdict::default(),
+            (Some(_), None, Some(_)) => conflict(ConflictReason::KeyTaken),
+            (Some(old), Some(new), Some(present)) if !is_whole => {
+                by_column(table, [old, new, present], circumstances)
+            }
+            _ if !is(new) => conflict(ConflictReason::Overwritten),
+            _ => Verdict {
+                restored: Some(old.clone()),
+                conflict: None,
+            },
+        };
+        match circumstances.exclusion {
+            Some(reason) if verdict.restored.is_some() => conflict(reason),
+            _ => verdict,
+        }
+    }
+}
+
+fn by_column(table: &TableInfo, [old, new, present]: [&[Datum]; 3], circumstances: Circumstances) -> Verdict {
+    let (mut restored, mut remaining): (Option<Vec<Datum>>, Option<Vec<Datum>>) = (None, None);
+    for column in table.public_columns().filter(|column| !column.is_generated()) {
+        let at = column.offset;
+        if is_same_value(&old[at], &new[at]) {
+            continue;
+        }
+        // A later update within the same second leaves an equal stamp.
+        if is_same_value(&present[at], &new[at]) && (!is_stamp(column) || are_equal(table, new, present)) {
+            restored.get_or_insert_with(|| present.to_vec())[at] = old[at].clone();
+        } else if !(is_stamp(column)
+            || circumstances.accepts_old_values && is_same_value(&present[at], &old[at]))
+        {
+            remaining.get_or_insert_with(|| old.to_vec())[at] = new[at].clone();
+        }
+    }
+    let conflict = remaining.map(|new| Change {
+        old: Some(old.to_vec()),
+        new: Some(new),
+    });
+    Verdict {
+        restored: restored.map(Some),
+        conflict: conflict.map(|change| (change, ConflictReason::Overwritten)),
+    }
+}

@@ -1,0 +1,270 @@
+//! Computes and writes the restored rows of one table.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use ilmenite_catalog::{ColumnInfo, TableRef};
+use ilmenite_codec::Handle;
+use ilmenite_codec::key::{decode_record_handle, decode_table_id};
+use ilmenite_codec::row::{RowDecoder, RowWriter};
+use ilmenite_ddl::{ConflictReason, RowChanges};
+use ilmenite_error::{Error, Result, code};
+use ilmenite_expr::EvalContext;
+use ilmenite_session::SessionContext;
+use ilmenite_session::journal::{decode_image, decoder_of};
+use ilmenite_store::{Check, KeyChange, Timestamp, Transaction};
+use ilmenite_table::{
+    DuplicateHandling, OldRow, Row, RowChange, RowExtender, RowOutcome, TableCodec, TableWriter, WriteOptions,
+};
+use ilmenite_types::Datum;
+
+use super::row_change::{Change, Circumstances, Origin, RecordedRow};
+
+pub(super) struct PlannedRow {
+    pub key: Bytes,
+    handle: Handle,
+    /// The committed row, as it is stored and as values.
+    pub present: Option<Bytes>,
+    pub before: Option<Vec<Datum>>,
+    /// Whether the committed row is replaced with `after`, or deleted if that is `None`.
+    pub is_written: bool,
+    pub after: Option<Vec<Datum>>,
+    conflict: Option<(Change, ConflictReason)>,
+    retaining_image: Option<Bytes>,
+    pub origin: Origin,
+}
+
+impl PlannedRow {
+    fn change(&self, removes: bool, inserts: bool) -> RowChange<'_> {
+        RowChange {
+            old: self.present.as_ref().filter(|_| removes).map(|stored| OldRow {
+                table: decode_table_id(&self.key).unwrap_or_default(),
+                handle: &self.handle,
+                stored: Some(stored),
+            }),
+            new: self.after.as_ref().filter(|_| inserts).map(|datums| Row {
+                handle: &self.handle,
+                datums,
+            }),
+        }
+    }
+}
+
+pub(super) struct RowRestorer {
+    writer: TableWriter,
+    codec: TableCodec,
+    decoder: RowDecoder,
+    virtual_columns: RowExtender,
+    wait: Duration,
+}
+
+impl RowRestorer {
+    pub(super) fn new(table: &TableRef, wait: Duration) -> Result<Self> {
+        Ok(RowRestorer {
+            writer: TableWriter::new(table.clone())?,
+            codec: TableCodec::new(table)?,
+            decoder: decoder_of(table)?,
+            virtual_columns: RowExtender::new(table, ColumnInfo::is_virtual)?,
+            wait,
+        })
+    }
+
+    pub(super) fn writer(&self) -> &TableWriter {
+        &self.writer
+    }
+
+    pub(super) fn table(&self) -> &TableRef {
+        self.writer.table()
+    }
+
+    pub(super) fn options<'c>(&self, ctx: &'c SessionContext) -> WriteOptions<'c> {
+        WriteOptions {
+            for_update_ts: Timestamp::MAX,
+            wait: self.wait,
+            zone: None,
+            foreign_keys: false,
+            duplicates: DuplicateHandling::Ignore,
+            partitions: None,
+            catalog: Some(&ctx.engine.catalog),
+        }
+    }
+
+    pub(super) async fn plan(
+        &self,
+        row: RecordedRow,
+        present: Option<Bytes>,
+        circumstances: Circumstances,
+        eval: &EvalContext,
+    ) -> Result<PlannedRow> {
+        let before = present
+            .as_ref()
+            .map(|stored| self.decode(&row.key, stored))
+            .transpose()?;
+        let mut verdict = row.judge(self.table(), before.as_deref(), circumstances);
+        if let Some(Some(values)) = &mut verdict.restored {
+            match self.complete(values, before.as_deref(), eval).await {
+                Err(error) if error.code == code::check_violated => {
+                    (verdict.restored, verdict.conflict) = (None, Some((row.change, ConflictReason::Check)));
+                }
+                result => result?,
+            }
+        }
+        Ok(PlannedRow {
+            handle: decode_record_handle(&row.key)?.to_owned(),
+            key: row.key,
+            present,
+            before,
+            is_written: verdict.restored.is_some(),
+            after: verdict.restored.flatten(),
+            conflict: verdict.conflict,
+            retaining_image: row.retaining_image,
+            origin: row.origin,
+        })
+    }
+
+    fn decode(&self, key: &[u8], stored: &Bytes) -> Result<Vec<Datum>> {
+        if self.virtual_columns.is_empty() {
+            return decode_image(&self.decoder, key, stored);
+        }
+        let extended = self
+            .virtual_columns
+            .clone()
+            .extended(stored, decode_record_handle(key)?)?;
+        decode_image(&self.decoder, key, &extended)
+    }
+
+    /// Adds the values of the hidden and the generated columns.
+    async fn complete(
+        &self,
+        values: &mut Vec<Datum>,
+        before: Option<&[Datum]>,
+        eval: &EvalContext,
+    ) -> Result<()> {
+        if let Some(before) = before {
+            values.extend_from_slice(&before[values.len()..]);
+            return Ok(self.writer.derive_updated(values, before, eval)?);
+        }
+        self.writer.complete(None, values)?;
+        if self.writer.has_row_defaults() {
+            self.writer.fill_row_defaults(values, eval).await?;
+        }
+        Ok(self.writer.derive(values, None, eval)?)
+    }
+
+    /// Encodes a row with the retained values of the stored row `base`.
+    fn encode(&self, row: &PlannedRow, values: &[Datum], base: Option<&Bytes>) -> Result<Bytes> {
+        let (mut stored, base) = (Vec::new(), base.map(|base| (row.handle.as_ref(), base)));
+        self.codec
+            .encode_row(values, base, None, &mut RowWriter::default(), &mut stored)?;
+        Ok(stored.into())
+    }
+
+    /// Returns the journal entry for the part of the row's change that stays in effect.
+    pub(super) fn conflict(&self, row: &PlannedRow) -> Result<Option<RowChanges>> {
+        let Some((change, reason)) = &row.conflict else {
+            return Ok(None);
+        };
+        let image = |values: &Option<Vec<Datum>>| {
+            let Some(mut values) = values.clone() else {
+                return Ok(None);
+            };
+            self.writer.complete(None, &mut values)?;
+            self.encode(
+                row,
+                &values,
+                row.retaining_image.as_ref().or(row.present.as_ref()),
+            )
+            .map(Some)
+        };
+        Ok(Some(RowChanges {
+            row_moves: row.origin.row_moves,
+            moves_rows: row.origin.moves_rows,
+            conflict: Some(*reason),
+            rows: vec![KeyChange {
+                key: row.key.clone(),
+                old: image(&change.old)?,
+                new: image(&change.new)?,
+            }],
+            ..RowChanges::new(self.table(), row.origin.checks_foreign_keys)
+        }))
+    }
+
+    /// Writes the rows. Those whose unique keys are taken are removed instead, and their keys are returned.
+    pub(super) async fn write(
+        &self,
+        txn: &mut Transaction,
+        ctx: &SessionContext,
+        mut rows: Vec<&PlannedRow>,
+        rejected: &mut Vec<(Bytes, ConflictReason)>,
+    ) -> Result<Vec<Bytes>> {
+        // Deletions come first and insertions last, so that most unique keys are free when they are needed.
+        rows.sort_by_key(|row| (row.after.is_some(), row.present.is_none()));
+        let displaced = self.apply(txn, ctx, &rows, true, rejected).await?;
+        let removals = displaced.iter().filter(|row| row.present.is_some());
+        let removals = Vec::from_iter(removals.map(|row| row.change(true, false)));
+        self.writer.apply(txn, &removals, self.options(ctx)).await?;
+        Ok(displaced.iter().map(|row| row.key.clone()).collect())
+    }
+
+    /// Inserts the rows that `write` has removed.
+    pub(super) async fn reinsert(
+        &self,
+        txn: &mut Transaction,
+        ctx: &SessionContext,
+        rows: &[&PlannedRow],
+        rejected: &mut Vec<(Bytes, ConflictReason)>,
+    ) -> Result<()> {
+        let duplicates = self.apply(txn, ctx, rows, false, rejected).await?;
+        rejected.extend(
+            duplicates
+                .iter()
+                .map(|row| (row.key.clone(), ConflictReason::Duplicate)),
+        );
+        Ok(())
+    }
+
+    /// Writes the rows, in place of the committed ones if `replaces` is set. Returns the duplicates.
+    async fn apply<'r>(
+        &self,
+        txn: &mut Transaction,
+        ctx: &SessionContext,
+        rows: &[&'r PlannedRow],
+        replaces: bool,
+        rejected: &mut Vec<(Bytes, ConflictReason)>,
+    ) -> Result<Vec<&'r PlannedRow>> {
+        let changes = Vec::from_iter(rows.iter().map(|row| row.change(replaces, true)));
+        let (outcomes, mut duplicates) = (
+            self.writer.apply(txn, &changes, self.options(ctx)).await?,
+            Vec::new(),
+        );
+        for (row, outcome) in rows.iter().zip(outcomes) {
+            match outcome {
+                RowOutcome::Written => self.restore_retained(txn, row, replaces)?,
+                RowOutcome::Duplicate { .. } => duplicates.push(*row),
+                RowOutcome::Misplaced(_) => rejected.push((row.key.clone(), ConflictReason::NoPartition)),
+                other => return Err(Error::bug(format!("a locked row cannot be restored: {other:?}"))),
+            }
+        }
+        Ok(duplicates)
+    }
+
+    /// Gives a written row the values that it had retained, so that the undo of another change stays exact.
+    fn restore_retained(&self, txn: &mut Transaction, row: &PlannedRow, is_replaced: bool) -> Result<()> {
+        let base = row
+            .retaining_image
+            .as_ref()
+            .or(row.present.as_ref().filter(|_| !is_replaced));
+        if let Some((values, base)) = row.after.as_ref().zip(base)
+            && !self.table().kept_columns.is_empty()
+            && self.table().repartition_target.is_none()
+            && txn.buffered(&row.key).flatten().is_some()
+        {
+            txn.put(
+                row.key.clone(),
+                self.encode(row, values, Some(base))?,
+                Check::None,
+            )?;
+        }
+        Ok(())
+    }
+}
