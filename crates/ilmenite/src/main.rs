@@ -112,7 +112,7 @@ enum Command {
     ///
     /// Each file runs as one job on the server, which rolls it back if a statement fails. Large UPDATE and DELETE
     /// statements run in batches. Files that have been applied before are skipped. The exit status is 0 if all
-    /// files are applied, and 1 otherwise.
+    /// files are applied, or with --status and --dry-run would be, and 1 otherwise.
     Apply(client::ApplyArgs),
     /// Back up databases or tables online
     ///

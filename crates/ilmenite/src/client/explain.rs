@@ -4,11 +4,12 @@ use std::path::PathBuf;
 
 use clap::Args;
 use ilmenite_frontend::SCHEMA_CHANGE_VERBS;
+use ilmenite_migration_files::{MigrationFiles, MigrationScript};
 use mysql_async::Row;
 use mysql_async::prelude::Queryable;
 
 use super::grid::{cell, grid};
-use super::migration::{CheckArgs, FindingKind, MigrationFiles, check, print};
+use super::migration::{CheckArgs, FindingKind, check, print};
 use super::{ClientArgs, text};
 
 /// Arguments of `ilmenite explain`.
@@ -35,26 +36,31 @@ pub(crate) struct ExplainArgs {
 }
 
 /// Prints the report, and fails if it has a finding that is not allowed.
-async fn check_files(args: &ExplainArgs, files: MigrationFiles) -> Result<(), String> {
+async fn check_files(
+    args: &ExplainArgs,
+    scripts: &[MigrationScript],
+    skipped: &[String],
+) -> Result<(), String> {
     let mut options = args.check.clone();
     // The files may be meant for a tool that rolls nothing back.
     options.allow.push(FindingKind::Irreversible);
     let mut conn = args.server.connect(options.database.as_deref()).await?;
-    let report = check(&mut conn, &options, &files).await?;
+    let report = check(&mut conn, &options, &Vec::from_iter(scripts), skipped).await?;
     print(&if args.json {
         format!("{:#}\n", report.json)
     } else {
-        report.to_text()
+        report.to_text() + "Nothing was changed.\n"
     })?;
     report.verdict()
 }
 
 pub(crate) async fn run(args: ExplainArgs) -> Result<(), String> {
     let Some(statement) = &args.statement else {
-        return check_files(&args, MigrationFiles::read(&args.file)?).await;
+        let files = MigrationFiles::read(&args.file, &args.check.placeholder)?.without_history()?;
+        return check_files(&args, &files.scripts, &files.skipped).await;
     };
     if args.check.validate || !args.check.allow.is_empty() {
-        return check_files(&args, MigrationFiles::of_statement(statement)).await;
+        return check_files(&args, &[MigrationScript::of_statement(statement)], &[]).await;
     }
     let verb = statement.split_whitespace().next().unwrap_or_default();
     // Accept only DDL verbs. A statement that starts with ANALYZE would turn into EXPLAIN ANALYZE, which

@@ -1,16 +1,15 @@
 //! The parts that `ilmenite explain --file` and `ilmenite apply` share.
 //!
-//! `migration_files` finds and reads the files, `check` has the server preview them, and `allow_comments` finds the
-//! comments that accept a finding.
+//! `check` has the server preview the files that `ilmenite_migration_files` has read, `report_text` formats the
+//! result, and `allow_comments` finds the comments that accept a finding.
 
 mod allow_comments;
 mod check;
-mod migration_files;
+mod report_text;
 
 use std::io::Write;
 
 pub(super) use check::{CheckArgs, FindingKind, check};
-pub(super) use migration_files::{MigrationFiles, MigrationScript};
 
 /// Writes to standard output. A closed pipe is no error.
 pub(super) fn print(output: &str) -> Result<(), String> {

@@ -1,31 +1,18 @@
-//! Has the server preview a migration's scripts, formats the report, and decides whether the check passes.
+//! Has the server preview a migration's scripts, and decides whether the check passes.
 
 use std::collections::BTreeMap;
 
 use clap::{Args, ValueEnum};
+use ilmenite_migration_files::{MigrationScript, Placeholder};
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use serde_json::{Value, json};
 
 use super::allow_comments::allowed_by_comments;
-use super::migration_files::MigrationFiles;
-use crate::client::grid::{grid, printable};
+use super::report_text::{as_text, items, string};
 use crate::client::text;
 
-/// The maximum number of characters of a statement in the table.
-const STATEMENT_CHARS: usize = 60;
-
-/// The values of `how` for the rows that are printed as notes, unless they are findings.
-const NOTED: [&str; 6] = [
-    "validated",
-    "fails",
-    "gets other columns",
-    "is interrupted",
-    "is superfluous",
-    "waits for",
-];
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum FindingKind {
     /// The server would reject the statement
     Invalid,
@@ -60,6 +47,10 @@ pub(crate) struct CheckArgs {
     )]
     pub allow: Vec<FindingKind>,
 
+    /// The value of a placeholder such as ${NAME}, in the files of tools that have placeholders. Can be repeated
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub placeholder: Vec<Placeholder>,
+
     /// Default database for unqualified table names
     #[arg(long)]
     pub database: Option<String>,
@@ -92,25 +83,29 @@ impl Report {
 }
 
 /// Has the server preview the files, and marks the findings that the options or the files' comments allow.
+/// `skipped` describes the files that were left out.
 pub(crate) async fn check(
     conn: &mut Conn,
     args: &CheckArgs,
-    files: &MigrationFiles,
+    scripts: &[&MigrationScript],
+    skipped: &[String],
 ) -> Result<Report, String> {
-    let texts = Vec::from_iter(files.scripts.iter().map(|script| script.text.clone()));
+    let texts = Vec::from_iter(scripts.iter().map(|script| script.text.clone()));
     let (mut json, mut failures) = (request_report(conn, args, texts).await?, BTreeMap::new());
-    let mut allowances = Vec::with_capacity(files.scripts.len());
-    for (number, script) in (1..).zip(&files.scripts) {
-        let own = items(&json["statements"])
-            .iter()
-            .filter(|statement| statement["script"] == number);
-        let lines = Vec::from_iter(own.filter_map(|statement| statement["line"].as_u64()));
-        allowances.push(allowed_by_comments(script, &lines)?);
+    let mut lines: Vec<Vec<u64>> = vec![Vec::new(); scripts.len()];
+    for statement in items(&json["statements"]) {
+        if let Some(lines) = lines.get_mut(script_position(statement)) {
+            lines.extend(statement["line"].as_u64());
+        }
+    }
+    let mut allowances = Vec::with_capacity(scripts.len());
+    for (script, lines) in scripts.iter().zip(&lines) {
+        allowances.push(allowed_by_comments(script, lines)?);
     }
     for statement in json["statements"].as_array_mut().into_iter().flatten() {
-        let at = (statement["script"].as_u64().unwrap_or(0) as usize).wrapping_sub(1);
+        let at = script_position(statement);
         let line = statement["line"].as_u64().unwrap_or(0);
-        statement["file"] = json!(files.scripts.get(at).map(|script| &script.path));
+        statement["file"] = json!(scripts.get(at).map(|script| &script.path));
         let is_commented = |kind| {
             allowances
                 .get(at)
@@ -126,9 +121,15 @@ pub(crate) async fn check(
             }
         }
     }
-    json["skipped"] = files.skipped.clone().into();
+    let sections = scripts.iter().flat_map(|script| &script.skipped);
+    json["skipped"] = Vec::from_iter(skipped.iter().chain(sections).cloned()).into();
     json["passed"] = failures.is_empty().into();
     Ok(Report { json, failures })
+}
+
+/// Returns the position of a statement's script among those that were sent. The report counts from 1.
+fn script_position(statement: &Value) -> usize {
+    (statement["script"].as_u64().unwrap_or(0) as usize).wrapping_sub(1)
 }
 
 async fn request_report(conn: &mut Conn, args: &CheckArgs, scripts: Vec<Vec<u8>>) -> Result<Value, String> {
@@ -157,108 +158,4 @@ async fn request_report(conn: &mut Conn, args: &CheckArgs, scripts: Vec<Vec<u8>>
     let report: Option<Vec<u8>> = conn.exec_first(prepared, scripts).await.map_err(text)?;
     serde_json::from_slice(&report.unwrap_or_default())
         .map_err(|error| format!("cannot read the server's report: {error}"))
-}
-
-fn string(value: &Value) -> String {
-    printable(value.as_str().unwrap_or_default())
-}
-
-fn items(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
-}
-
-/// Formats the report: a table of the statements, the changed definitions, and then the notes and findings.
-fn as_text(report: &Value) -> String {
-    let (mut rows, mut details) = (Vec::new(), String::new());
-    for skipped in items(&report["skipped"]) {
-        details += &format!("skipped {}\n", string(skipped));
-    }
-    for statement in items(&report["statements"]) {
-        let location = format!("{}:{}", string(&statement["file"]), statement["line"]);
-        let (mut kinds, mut messages) = (Vec::new(), Vec::new());
-        for finding in items(&statement["findings"]) {
-            let kind = string(&finding["kind"])
-                + if finding["allowed"] == true {
-                    " (allowed)"
-                } else {
-                    ""
-                };
-            let message = string(&finding["message"]);
-            details += &format!("{location}: {kind}: {message}\n");
-            details += &examples(items(&statement["plan"]), &message);
-            kinds.push(kind);
-            messages.push(message);
-        }
-        for row in items(&statement["plan"]) {
-            let [change, how, info] = ["change", "how", "info"].map(|field| string(&row[field]));
-            if NOTED.contains(&&*how) && !messages.contains(&format!("{change}: {info}")) {
-                details += &format!("{location}: note ({how}): {change}: {info}\n");
-            }
-        }
-        for warning in items(&statement["warnings"]) {
-            details += &format!("{location}: note: {}\n", string(warning));
-        }
-        kinds.dedup();
-        rows.push(table_row(location, statement, &kinds));
-    }
-    let mut text = grid(
-        &["LOCATION", "STATEMENT", "HOW", "ROWS", "TIME", "UNDO", "FINDINGS"],
-        &rows,
-    );
-    for object in items(&report["schema"])
-        .iter()
-        .filter(|object| object["changed"] == true)
-    {
-        let lines = object["definition"].as_str().unwrap_or_default().lines();
-        let definition = Vec::from_iter(lines.map(printable)).join("\n");
-        text += &format!(
-            "\n-- Final definition in {}\n{definition};\n",
-            string(&object["database"])
-        );
-    }
-    if report["passed"] == true {
-        details += &format!(
-            "The check passed. Statements: {}. Nothing was changed.\n",
-            rows.len()
-        );
-    }
-    text + "\n" + &details
-}
-
-/// Formats the examples that follow the plan row of the finding with this message.
-fn examples(plan: &[Value], message: &str) -> String {
-    let is_other = |row: &&Value| format!("{}: {}", string(&row["change"]), string(&row["info"])) != message;
-    let rows = plan
-        .iter()
-        .skip_while(is_other)
-        .skip(1)
-        .take_while(|row| row["how"] == "example");
-    rows.fold(String::new(), |text, row| {
-        text + "    " + &string(&row["info"]) + "\n"
-    })
-}
-
-fn table_row(location: String, statement: &Value, kinds: &[String]) -> Vec<String> {
-    let mut sql = Vec::from_iter(string(&statement["sql"]).split_whitespace()).join(" ");
-    if sql.chars().count() > STATEMENT_CHARS {
-        sql = sql.chars().take(STATEMENT_CHARS - 3).collect::<String>() + "...";
-    }
-    let (plan, first) = (items(&statement["plan"]), &statement["plan"][0]);
-    let seconds = plan.iter().find_map(|row| row["estSeconds"].as_f64());
-    let undo = plan.iter().find_map(|row| match row["how"].as_str()? {
-        "can be undone" => Some("yes"),
-        "is final" => Some("no"),
-        _ => None,
-    });
-    vec![
-        location,
-        sql,
-        string(&first["how"]),
-        first["estRows"]
-            .as_u64()
-            .map_or(String::new(), |rows| rows.to_string()),
-        seconds.map_or(String::new(), |seconds| format!("{seconds:.1} s")),
-        undo.unwrap_or_default().to_owned(),
-        kinds.join(", "),
-    ]
 }
