@@ -1,5 +1,11 @@
 //! Tests `ilmenite apply`: the check, the history, rollback and undo.
 
+mod adoption;
+mod file_formats;
+mod file_identity;
+mod interruptions;
+mod project;
+
 use std::path::Path;
 
 use ilmenite_testkit::data_directory;

@@ -40,9 +40,9 @@ async fn directory_is_checked_in_version_order_without_down_migrations() {
             "-- a comment\rALTER TABLE t ADD INDEX (é), DROP a;\r",
         ),
         ("U2__a.sql", "DROP TABLE t"),
-        ("9_d.down.sql", "DROP TABLE t"),
-        ("9_d.up.sql", "ALTER TABLE t ADD d INT"),
-        ("10_e.up.sql", "ALTER TABLE t ADD e INT AFTER d"),
+        ("11_d.down.sql", "DROP TABLE t"),
+        ("11_d.up.sql", "ALTER TABLE t ADD d INT"),
+        ("12_e.up.sql", "ALTER TABLE t ADD e INT AFTER d"),
         ("R__view.sql", "CREATE VIEW v AS SELECT e FROM t"),
     ] {
         std::fs::write(path.join(name), text).unwrap();
@@ -60,6 +60,26 @@ async fn directory_is_checked_in_version_order_without_down_migrations() {
         [6, 3, 3]
     );
     assert!(rows(&mut server.connect().await, "SHOW TABLES").await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn baseline_is_checked_with_the_values_of_its_placeholders() {
+    let (server, directory) = (Server::start().await, data_directory());
+    let path = directory.path();
+    for (name, text) in [
+        ("V1__a.sql", "CREATE TABLE t (old INT)"),
+        ("B2__all.sql", "CREATE TABLE t (${column} INT)"),
+        ("V3__b.sql", "CREATE INDEX i ON t (a)"),
+    ] {
+        std::fs::write(path.join(name), text).unwrap();
+    }
+    let (code, said) = check(&server, path, &[]).await;
+    assert!(
+        code == Some(1) && said.contains("B2__all.sql:1: the placeholder"),
+        "{said}"
+    );
+    let (code, said) = check(&server, path, &["--placeholder", "column=a"]).await;
+    assert!(code == Some(0) && said.contains("Statements: 2."), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
