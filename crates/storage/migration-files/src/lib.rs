@@ -3,8 +3,8 @@
 //!
 //! One run of `ilmenite apply` passes through these steps:
 //!
-//! 1. `listing` ([`MigrationFiles::read`]) finds the files, and `order` sorts them by `version` or by `drizzle_journal`.
-//!    `file_name` leaves out those that do not migrate up.
+//! 1. `listing` ([`MigrationFiles::read`]) finds the files, and `order` sorts them by `version` or by
+//!    `drizzle_journal`. `file_name` leaves out those that do not migrate up.
 //! 2. `script` ([`MigrationScript`]) reads each file. `format` converts it to the text that the `mysql` client would
 //!    accept, with the file's line numbers, and `placeholders` substitutes values.
 //! 3. `plan` ([`Plan`]) compares the files with the rows of the [`History`] and with `flyway_history`. It gives each

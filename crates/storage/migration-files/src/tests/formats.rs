@@ -127,7 +127,8 @@ fn goose_blocks_end_their_statements() {
 fn goose_substitutes_variables_only_where_it_is_told_to() {
     assert_converts(
         "1.sql",
-        "-- +goose Up|'${admin}';|-- +goose ENVSUB ON|'$admin ${admin} ${empty:-a}${empty-b} ${no_such_name-c} $$ $.a';|\
+        "-- +goose Up|'${admin}';|-- +goose ENVSUB ON|\
+         '$admin ${admin} ${empty:-a}${empty-b} ${no_such_name-c} $$ $.a';|\
          -- +goose ENVSUB OFF|'$admin';",
         "|'${admin}';||'ann ann a c $ $.a';||'$admin';",
     );
