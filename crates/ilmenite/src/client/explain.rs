@@ -45,7 +45,13 @@ async fn check_files(
     // The files may be meant for a tool that rolls nothing back.
     options.allow.push(FindingKind::Irreversible);
     let mut conn = args.server.connect(options.database.as_deref()).await?;
-    let report = check(&mut conn, &options, &Vec::from_iter(scripts), skipped).await?;
+    let report = check(
+        &mut conn,
+        ("explain", &options),
+        &Vec::from_iter(scripts),
+        skipped,
+    )
+    .await?;
     print(&if args.json {
         format!("{:#}\n", report.json)
     } else {

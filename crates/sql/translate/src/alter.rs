@@ -21,7 +21,7 @@ use super::create::auto_id_cache;
 use super::foreign_key::foreign_key;
 use super::generated_key::loses_key;
 use super::id_sharding::{auto_random_action, existing_auto_random, row_id_bits};
-use super::index::{check_primary_parts, column_key};
+use super::index::{check_primary_parts, column_keys};
 use super::partition::{check_partitions_named, partition_change, partition_info};
 use super::row_order::row_order;
 use super::{TranslateContext, check_engine, check_online};
@@ -373,7 +373,7 @@ impl AlterTableTranslator<'_> {
         self.actions
             .extend(auto_random_action(Default::default(), column)?);
         self.actions
-            .extend(column_key(column).map(|(index, _)| Action::AddIndex(index)));
+            .extend(column_keys(column).map(|(index, _)| Action::AddIndex(index)));
         let checks = column.checks.iter().map(check_info);
         self.actions.extend(checks.map(Action::AddCheck));
         Ok(())
@@ -407,7 +407,7 @@ impl AlterTableTranslator<'_> {
         });
         self.actions.extend(auto_random_action(auto_random, column)?);
         self.actions
-            .extend(column_key(column).map(|(index, _)| Action::AddIndex(index)));
+            .extend(column_keys(column).map(|(index, _)| Action::AddIndex(index)));
         let checks = column.checks.iter().map(check_info);
         self.actions.extend(checks.map(Action::AddCheck));
         Ok(())

@@ -13,7 +13,7 @@ use super::expression_zones::assign_in_new_table;
 use super::foreign_key::foreign_key;
 use super::generated_key::add_generated_key;
 use super::id_sharding::{auto_random, pre_split_bits, row_id_bits};
-use super::index::{check_primary_parts, column_key, index_spec};
+use super::index::{check_primary_parts, column_keys, index_spec};
 use super::partition::partition_info;
 use super::{TranslateContext, check_engine};
 
@@ -47,7 +47,7 @@ pub fn create_table(
         let mut column = declared_column(def, &column_ctx, warnings)?;
         column.offset = offset;
         columns.push(column);
-        if let Some((index, said)) = column_key(def) {
+        for (index, said) in column_keys(def) {
             clustered = clustered.or(said);
             indexes.push(index);
         }

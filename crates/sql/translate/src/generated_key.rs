@@ -8,7 +8,7 @@ use ilmenite_parser::{ColumnDef, CreateTable, DataType, TypeName};
 use ilmenite_types::FieldFlags;
 
 use super::column::{ColumnContext, column_info};
-use super::index::column_key;
+use super::index::column_keys;
 
 /// Adds the generated invisible primary key to a new table that has no primary key.
 pub(crate) fn add_generated_key(
@@ -39,7 +39,7 @@ pub(crate) fn add_generated_key(
     for (offset, column) in columns.iter_mut().enumerate() {
         column.offset = offset;
     }
-    indexes.extend(column_key(&key).map(|(index, _)| index));
+    indexes.extend(column_keys(&key).map(|(index, _)| index));
     Ok(())
 }
 

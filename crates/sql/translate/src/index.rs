@@ -9,12 +9,17 @@ use ilmenite_parser::{
 };
 use ilmenite_types::{Charset, Collation};
 
-/// Returns the index implied by PRIMARY KEY or UNIQUE in a column definition, and its CLUSTERED or
-/// NONCLUSTERED setting if one is given.
-pub(crate) fn column_key(def: &ColumnDef) -> Option<(IndexSpec, Option<bool>)> {
-    if !def.primary && !def.unique {
-        return None;
-    }
+/// Returns the indexes implied by PRIMARY KEY and UNIQUE in a column definition, each with its CLUSTERED or
+/// NONCLUSTERED setting if one is given. As in MySQL, a column with both gets two indexes.
+pub(crate) fn column_keys(def: &ColumnDef) -> impl Iterator<Item = (IndexSpec, Option<bool>)> {
+    let kinds = [def.primary.then_some(true), def.unique.then_some(false)];
+    kinds
+        .into_iter()
+        .flatten()
+        .map(|is_primary| column_key(def, is_primary))
+}
+
+fn column_key(def: &ColumnDef, is_primary: bool) -> (IndexSpec, Option<bool>) {
     let index = IndexSpec {
         name: None,
         columns: vec![IndexPart {
@@ -25,7 +30,7 @@ pub(crate) fn column_key(def: &ColumnDef) -> Option<(IndexSpec, Option<bool>)> {
             descending: false,
         }],
         unique: true,
-        primary: def.primary,
+        primary: is_primary,
         invisible: false,
         comment: String::new(),
         if_not_exists: false,
@@ -37,7 +42,7 @@ pub(crate) fn column_key(def: &ColumnDef) -> Option<(IndexSpec, Option<bool>)> {
         condition: None,
         global: def.global,
     };
-    Some((index, def.clustered.filter(|_| def.primary)))
+    (index, def.clustered.filter(|_| is_primary))
 }
 
 /// Rejects primary key columns that are explicitly declared NULL. Columns without a declaration implicitly

@@ -133,7 +133,7 @@ async fn apply_pending(
         };
     }
     progress.activity = "checking the files";
-    let report = check(conn, &args.check, &pending, &files.skipped).await?;
+    let report = check(conn, ("apply", &args.check), &pending, &files.skipped).await?;
     args.say(&report.to_text())?;
     report.verdict()?;
     if args.dry_run {

@@ -83,10 +83,10 @@ impl Report {
 }
 
 /// Has the server preview the files, and marks the findings that the options or the files' comments allow.
-/// `skipped` describes the files that were left out.
+/// `skipped` describes the files that were left out. `command` is `apply` or `explain`.
 pub(crate) async fn check(
     conn: &mut Conn,
-    args: &CheckArgs,
+    (command, args): (&str, &CheckArgs),
     scripts: &[&MigrationScript],
     skipped: &[String],
 ) -> Result<Report, String> {
@@ -111,6 +111,9 @@ pub(crate) async fn check(
                 .get(at)
                 .is_some_and(|allowed| allowed.contains(&(line, kind)))
         };
+        if let Some(findings) = statement["findings"].as_array_mut() {
+            findings.retain(|finding| finding["command"].as_str().is_none_or(|only| only == command));
+        }
         for finding in statement["findings"].as_array_mut().into_iter().flatten() {
             let kind = string(&finding["kind"]);
             let is_allowed = FindingKind::from_str(&kind, false)

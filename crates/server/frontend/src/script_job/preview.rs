@@ -74,22 +74,21 @@ pub(crate) async fn preview_dml(
     table: &TableInfo,
     has_parameters: bool,
 ) -> Result<Vec<PreviewRow>> {
-    let row = match DmlMode::of(ctx, statement, has_parameters).await? {
-        DmlMode::Batches(plan) => batches(statement, &plan, ("in batches", file_batch_rows(ctx)?)),
+    let mut rows = match DmlMode::of(ctx, statement, has_parameters).await? {
+        DmlMode::Batches(plan) => vec![batches(statement, &plan, ("in batches", file_batch_rows(ctx)?))],
         DmlMode::Transaction { rows, obstacle } => {
-            let info = match obstacle {
-                Some(reason) => {
-                    format!("it holds its locks until it ends; it cannot run in batches, because {reason}")
-                }
-                None => "it is only planned, so errors that depend on the rows are not found".into(),
-            };
+            let info = "it is only planned, so errors that depend on the rows are not found";
             let row = PreviewRow::new(name_of(statement), "one transaction", info);
-            if rows > 0.0 {
+            let row = if rows > 0.0 {
                 with_estimates(row, rows, table)
             } else {
                 row
-            }
+            };
+            let obstacle = obstacle.map(|reason| format!("it cannot run in batches, because {reason}"));
+            let note = obstacle.map(|info| PreviewRow::new(name_of(statement), "holds locks", info));
+            Vec::from_iter([row].into_iter().chain(note))
         }
     };
-    Ok(vec![row, undo_row(ctx, "if `ilmenite apply` runs it: ")?])
+    rows.push(undo_row(ctx, "if `ilmenite apply` runs it: ")?);
+    Ok(rows)
 }

@@ -5,6 +5,7 @@ use ilmenite_catalog::Name;
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_formats::decode_script;
+use ilmenite_migration_files::checksum;
 use ilmenite_parser::sql::{self, Expr};
 use ilmenite_parser::{Batch, FileAction, ParsedStatement};
 use ilmenite_plan::Privilege;
@@ -14,7 +15,6 @@ use ilmenite_session::rowset::{RowSet, int_column, text_column};
 use ilmenite_session::statement::evaluate;
 use ilmenite_types::Datum;
 use ilmenite_vars::Scope;
-use sha2::{Digest, Sha256};
 
 use crate::schema_change::{job_settings, submit, wait_for_end};
 
@@ -102,16 +102,6 @@ pub(crate) async fn run_batch(
         Datum::text("all succeeded"),
     ]);
     answer.send(sink).await
-}
-
-/// Returns the checksum of a file, which does not depend on its line ends.
-fn checksum(text: &[u8]) -> String {
-    let mut hash = Sha256::new();
-    for line in text.trim_ascii_end().split(|byte| *byte == b'\n') {
-        hash.update(line.strip_suffix(b"\r").unwrap_or(line));
-        hash.update(b"\n");
-    }
-    hex::encode(hash.finalize())
 }
 
 /// Returns the current database and the name of one of its files, if the user may change its history.
