@@ -49,7 +49,7 @@ SLICES = [
     Slice("cluster-blocking", modules("change_kinds::long_tier_no_statement_queues")),
     Slice("progress", modules("job_progress")),
     Slice("jobs", modules("change_kinds", "empty_table_index", "interrupt", "jobs", "kill", "online", "partitioning")),
-    Slice("migration-files", modules("apply", "backfill", "migration_files")),
+    Slice("migration-files", modules("apply", "backfill", "file_history", "migration_files", "rollback")),
     Slice("cluster-jobs", modules("cluster::(?!isolation|large_|pushdown)", "outages")),
     Slice("cluster-sql", modules("cluster")),
     Slice("power-failures", modules("disk_faults::power_")),

@@ -4,7 +4,7 @@ use ilmenite_testkit::data_directory;
 use mysql_async::Conn;
 
 use crate::support::migration_files::{apply, control, fill, history, submit};
-use crate::support::{Server, number, rows, run, value};
+use crate::support::{Server, binary, number, output, rows, run, value};
 
 const V1: &str = "CREATE TABLE plans (id INT PRIMARY KEY, price INT); INSERT INTO plans VALUES (1, 10)";
 
@@ -228,4 +228,28 @@ async fn new_foreign_key_replaces_the_implicit_index_of_a_dropped_one() {
                 ALTER TABLE c DROP FOREIGN KEY d, DROP INDEX d";
     applied(conn, "V1.sql", text).await;
     assert!(rows(conn, "SHOW INDEX FROM c").await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_ignores_the_queries_of_a_copy() {
+    let (source, target) = (Server::with_args(&["--log-bin"]).await, Server::start().await);
+    let conn = &mut source.connect().await;
+    run(conn, "CREATE DATABASE shop; CREATE TABLE shop.t (id INT PRIMARY KEY, unused INT); INSERT INTO shop.t SET id = 1").await;
+    let (mut migrate, from) = (binary(), format!("mysql://root@{}", source.address()));
+    migrate.args([
+        "migrate",
+        "--follow",
+        "shop",
+        "--from",
+        &from,
+        "--port",
+        &target.address().port().to_string(),
+    ]);
+    let (code, said) = output(migrate, 300).await;
+    assert_eq!(code, Some(0), "{said}");
+    let rename = ["ALTER TABLE shop.t RENAME COLUMN unused TO spare"];
+    let (code, said) = apply_files(&source, &rename, &["--dry-run"]).await;
+    assert_eq!(code, Some(0), "{said}");
+    run(conn, "SELECT unused FROM shop.t").await;
+    assert_eq!(apply_files(&source, &rename, &["--dry-run"]).await.0, Some(1));
 }

@@ -2,8 +2,11 @@
 
 mod failpoints;
 mod fixture;
+mod full_disk;
 mod generator;
 mod model;
 mod replicas;
+#[cfg(target_os = "linux")]
+mod scaling;
 mod under_load;
 mod writers;

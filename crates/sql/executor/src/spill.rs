@@ -311,6 +311,40 @@ mod tests {
     }
 
     #[test]
+    fn stored_values_keep_their_format() {
+        let time = Time::from_packed(0x19b2_8a00_0000_0007, TimeKind::DateTime, 6).unwrap();
+        for (datum, stored) in [
+            (Datum::Null, &b"\0"[..]),
+            (Datum::Int(-2), b"\x01\xfe\xff\xff\xff\xff\xff\xff\xff"),
+            (Datum::UInt(2), b"\x02\x02\0\0\0\0\0\0\0"),
+            (Datum::Float(2.0), b"\x03\0\0\0\0\0\0\0\x40"),
+            (Datum::Double(2.0), b"\x04\0\0\0\0\0\0\0\x40"),
+            (
+                Datum::Decimal(Decimal::parse("1.50").unwrap()),
+                b"\x05\x04\0\0\x001.50",
+            ),
+            (Datum::Bytes("ab".into()), b"\x06\x02\0\0\0ab"),
+            (Datum::Time(time), b"\x07\x07\0\0\0\0\x8a\xb2\x19\x01\x06"),
+            (
+                Datum::Duration(Duration::from_micros(3, 6).unwrap()),
+                b"\x08\x03\0\0\0\0\0\0\0\x06",
+            ),
+            (Datum::Enum(4), b"\x09\x04\0\0\0\0\0\0\0"),
+            (Datum::Set(5), b"\x0a\x05\0\0\0\0\0\0\0"),
+            (Datum::Bit(6), b"\x0b\x06\0\0\0\0\0\0\0"),
+            (
+                Datum::Json(Json::from_bytes("\x04\x01".into()).unwrap()),
+                b"\x0c\x02\0\0\0\x04\x01",
+            ),
+        ] {
+            let mut encoded = Vec::new();
+            encode(&datum, &mut encoded).unwrap();
+            assert_eq!(encoded, stored, "{datum:?}");
+            assert_eq!(decode(&encoded.into(), &mut 0).unwrap(), datum);
+        }
+    }
+
+    #[test]
     fn spilling_does_not_use_the_disk_reserve_of_the_store() {
         let dir = SpillDir::new(std::env::temp_dir(), None, Some(u64::MAX));
         assert_eq!(spilled(&dir, 1).err().map(|refused| refused.code), Some(1021));

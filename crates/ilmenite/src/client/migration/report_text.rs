@@ -8,10 +8,11 @@ use crate::client::grid::{grid, printable};
 const STATEMENT_CHARS: usize = 60;
 
 /// The values of `how` for the rows that are printed as notes, unless they are findings.
-const NOTED: [&str; 6] = [
+const NOTED: [&str; 7] = [
     "validated",
     "fails",
     "gets other columns",
+    "holds locks",
     "is interrupted",
     "is superfluous",
     "waits for",

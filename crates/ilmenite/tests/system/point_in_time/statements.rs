@@ -1,6 +1,7 @@
 //! Tests the scope of a recovery, its counters, the expiry of the archive, and the handling of credentials.
 
 use super::{Destination, archiving_server, assert_refused, insert, now, run_all, status};
+use crate::support::migration_files::apply;
 use crate::support::s3::{BUCKET, S3, SECRET, TEMPORARY_KEY_ID};
 use crate::support::{Server, code, rows, run, value};
 
@@ -92,6 +93,28 @@ async fn a_table_is_selected_by_its_name_at_the_target_time_and_needs_starting_r
         ".960 UTC",
     )
     .await;
+}
+
+/// The log has the changes of a migration file, but not its name.
+#[tokio::test(flavor = "multi_thread")]
+async fn recovered_database_needs_a_baseline_before_it_runs_files() {
+    let (server, mut conn, destination) = archiving_server().await;
+    let files = ilmenite_testkit::data_directory();
+    std::fs::write(files.path().join("V1__scale.sql"), "UPDATE t SET a = a * 10").unwrap();
+    assert_eq!(apply(&server, files.path(), &[]).await.0, Some(0));
+    let restore = format!(
+        "RESTORE DATABASE test FROM {} UNTIL {}",
+        destination.uri,
+        now(&mut conn).await
+    );
+    run_all(&mut conn, &format!("DROP TABLE t; {restore}")).await;
+    let (status, said) = apply(&server, files.path(), &[]).await;
+    assert!(status == Some(1) && said.contains("--baseline"), "{said}");
+    for args in [&["--baseline", "1"][..], &[]] {
+        let (status, said) = apply(&server, files.path(), args).await;
+        assert_eq!(status, Some(0), "{said}");
+    }
+    assert_eq!(value(&mut conn, "SELECT a FROM t").await, "10");
 }
 
 #[tokio::test(flavor = "multi_thread")]
