@@ -164,7 +164,7 @@ async fn undo_keeps_writes_to_added_and_converted_columns() {
     );
     assert_eq!(control(conn, "UNDO", dropping).await, "successful");
     run(conn, "DROP TABLE t").await;
-    assert!(control(conn, "UNDO", id).await.contains("recover the table"));
+    assert!(control(conn, "UNDO", id).await.contains("doesn't exist"));
     run(conn, "FLASHBACK TABLE t").await;
     assert_eq!(control(conn, "UNDO", id).await, "successful");
     assert_eq!(value(conn, "SELECT SUM(total) FROM t").await, "5");
@@ -235,14 +235,10 @@ async fn rollback_is_not_throttled() {
         ),
     )
     .await;
-    // At this speed, the rollback would take hours.
+    // At this speed, the rollback would take hours. ORDER BY keeps the statements from becoming throttled backfills.
     run(conn, "SET GLOBAL tidb_ddl_reorg_max_write_speed = 1").await;
-    let id = submit(
-        conn,
-        "f.sql",
-        &format!("UPDATE t SET a = 1; UPDATE t SET a = 2; {FAILURE}"),
-    )
-    .await;
+    let updates = "UPDATE t SET a = a + 1 ORDER BY id; ".repeat(3);
+    let id = submit(conn, "f.sql", &format!("{updates}{FAILURE}")).await;
     job::wait_for(conn, id, 120, "the rollback", |job| job.is_over()).await;
     assert_eq!(number(conn, "SELECT SUM(a) FROM t").await, 0);
 }

@@ -355,6 +355,9 @@ pub struct ForeignKeySpec {
     pub ref_columns: Vec<Name>,
     pub on_delete: ReferentialAction,
     pub on_update: ReferentialAction,
+    /// Whether the key has existed before. It then uses an implicit index under that index's present name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_restored: bool,
 }
 
 impl From<&ForeignKey> for ForeignKeySpec {
@@ -369,6 +372,7 @@ impl From<&ForeignKey> for ForeignKeySpec {
             ref_columns: key.ref_columns.clone(),
             on_delete: key.on_delete,
             on_update: key.on_update,
+            is_restored: true,
         }
     }
 }

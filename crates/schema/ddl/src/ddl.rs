@@ -480,9 +480,17 @@ impl Ddl {
             job.force = Some(force.clone());
             Ok(())
         };
-        let results = self
-            .update_jobs(&[id], cannot_alter_finished, |_| false, edit)
+        let jobs = self.worker.rows.jobs().await?;
+        let steps = jobs
+            .iter()
+            .map(|stored| &stored.value)
+            .filter(|job| job.parent == Some(id));
+        let ids = Vec::from_iter([id].into_iter().chain(steps.map(|step| step.id)));
+        let mut results = self
+            .update_jobs(&ids, cannot_alter_finished, |_| false, edit)
             .await;
+        // A file's step may have ended meanwhile.
+        results.retain(|(forced, _)| *forced == id);
         results.into_iter().try_for_each(|(_, result)| result)
     }
 

@@ -28,7 +28,7 @@ pub trait JobHost: Send + Sync {
     fn resolve(&self, job: &Job, session: &str, view: &SchemaView) -> Result<DdlStatement>;
 
     /// Continues a script job from its journal's checkpoint, until it is complete, fails or is stopped.
-    fn run_script(&self, task: ScriptTask) -> BoxFuture<'static, Result<()>>;
+    fn run_script(&self, task: ScriptTask) -> BoxFuture<'static, ilmenite_error::Result<()>>;
 
     /// Closes a connection on any node, as KILL does. With `only_user`, the connection must be that user's.
     fn kill<'a>(&'a self, connection_id: u64, only_user: Option<&'a str>) -> BoxFuture<'a, Result<()>>;

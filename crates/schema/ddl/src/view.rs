@@ -216,11 +216,16 @@ impl Ddl {
                 }));
             }
             let view = self.worker.catalog.view();
-            if view.locks().next().is_some() {
-                for stored in self.worker.rows.jobs().await? {
-                    let job_id = stored.value.id;
-                    let lockers = stored.value.lock_blockers(&view).into_iter();
+            if !rows.is_empty() || view.locks().next().is_some() {
+                for job in self.worker.rows.jobs().await?.iter().map(|stored| &stored.value) {
+                    let job_id = job.id;
+                    let lockers = job.lock_blockers(&view).into_iter();
                     rows.extend(lockers.map(|blocker| BlockerRow { job_id, blocker }));
+                    // A file waits for whatever blocks its present step.
+                    if let Some(file) = job.parent {
+                        let own = Vec::from_iter(rows.iter().filter(|row| row.job_id == job_id).cloned());
+                        rows.extend(own.into_iter().map(|row| BlockerRow { job_id: file, ..row }));
+                    }
                 }
             }
             rows.iter_mut().for_each(|row| row.blocker.update_age());

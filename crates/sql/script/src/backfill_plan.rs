@@ -368,9 +368,13 @@ impl BackfillPlan {
                 scan.alias
             )));
         }
-        let reads_others = !whole.subqueries().is_empty() || scans_of(whole).len() > scans.len();
+        let mut reads_others = !whole.subqueries().is_empty();
+        visit(rows, &mut |node| {
+            reads_others |= matches!(node.kind, NodeKind::Join(_))
+        });
+        // The bounds of a joined table can depend on the other tables' rows.
         let ranges = match scans.len() {
-            1 => key_ranges(ctx, scan)?,
+            1 if !reads_others => key_ranges(ctx, scan)?,
             _ => None,
         };
         self.kind = match (reads_others, is_search_volatile(whole, rows)) {

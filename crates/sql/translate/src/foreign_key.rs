@@ -30,6 +30,7 @@ pub(crate) fn foreign_key(
     })?;
     let names = |names: &[String]| names.iter().map(Name::new).collect();
     Ok(ForeignKeySpec {
+        is_restored: false,
         name: def.name.as_deref().map(Name::new),
         index_name: def.index_name.as_deref().map(Name::new),
         keys_before: earlier + def.keys_before,

@@ -57,14 +57,17 @@ async fn timeout_ends_the_wait_for_another_client() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn progress_names_the_blocking_connection() {
+async fn progress_names_the_blocking_connection_and_force_ends_it() {
     let project = Project::new(&[("1.sql", &format!("{SCALE} {BLOCKED_CHANGE}"))]).await;
-    let mut blocker = hold_table(&project).await;
+    let _blocker = hold_table(&project).await;
     let release = async {
         wait_for_value(&project, "10").await;
         // The client polls at least once a second.
         tokio::time::sleep(Duration::from_secs(5)).await;
-        run(&mut blocker, "COMMIT").await;
+        let file = project
+            .column("SELECT JOB_ID FROM information_schema.ddl_files")
+            .await;
+        project.run(&format!("ADMIN FORCE DDL JOBS {}", file[0])).await;
     };
     tokio::join!(project.succeeds(&[], "; blocked by "), release);
 }

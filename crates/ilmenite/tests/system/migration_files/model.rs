@@ -1,4 +1,5 @@
-//! A model of a rollback. It sees only the rows before the file, after the file and after the application's writes.
+//! A model of a rollback. It sees the rows before the file, after the file and after the application's writes, but not
+//! the journal.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,8 +20,9 @@ pub(super) struct Rollback {
     pub conflicts: BTreeSet<RowId>,
 }
 
-/// `has_moves` is whether the application has changed a primary key of each table.
-pub(super) fn roll_back([before, applied, written]: [&State; 3], has_moves: [bool; 2]) -> Rollback {
+/// `has_moves` is whether the application has changed a primary key of each table. A row that a constraint blocks can
+/// stop at any of the file's statements, so `result` supplies its values, on which its relatives depend.
+pub(super) fn roll_back([before, applied, written, result]: [&State; 4], has_moves: [bool; 2]) -> Rollback {
     let (mut state, mut conflicts) = (written.clone(), BTreeSet::new());
     for id in BTreeSet::from_iter(before.keys().chain(applied.keys())) {
         match (before.get(id), applied.get(id), written.get(id)) {
@@ -39,8 +41,10 @@ pub(super) fn roll_back([before, applied, written]: [&State; 3], has_moves: [boo
             _ => drop(conflicts.insert(*id)),
         }
     }
-    while let Some(id) = offender(&state, written) {
-        match written.get(&id) {
+    let mut blocked = BTreeSet::new();
+    while let Some(id) = offender(&state, written, &blocked) {
+        assert!(blocked.insert(id), "{id:?} violates a constraint in {result:?}");
+        match result.get(&id) {
             Some(present) => state.insert(id, *present),
             None => state.remove(&id),
         };
@@ -50,9 +54,10 @@ pub(super) fn roll_back([before, applied, written]: [&State; 3], has_moves: [boo
 }
 
 /// Returns a restored row because of which `state` violates a constraint. `written` violates none.
-fn offender(state: &State, written: &State) -> Option<RowId> {
-    let is_restored =
-        |id: &RowId, at: usize| written.get(id).is_none_or(|present| present[at] != state[id][at]);
+fn offender(state: &State, written: &State, blocked: &BTreeSet<RowId>) -> Option<RowId> {
+    let is_restored = |id: &RowId, at: usize| {
+        !blocked.contains(id) && written.get(id).is_none_or(|present| present[at] != state[id][at])
+    };
     for (id, values) in state {
         let has_same_value = |(other, theirs): (&RowId, &Values)| {
             other.0 == id.0 && other != id && theirs[UNIQUE] == values[UNIQUE]

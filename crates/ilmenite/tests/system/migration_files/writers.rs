@@ -138,10 +138,8 @@ async fn check_file(conn: &mut Conn, seed: u64) -> bool {
         control(conn, "WAIT FOR", job).await
     );
 
-    let (expected, result) = (
-        roll_back([&before, &applied, &written], has_moves),
-        state(conn).await,
-    );
+    let result = state(conn).await;
+    let expected = roll_back([&before, &applied, &written, &result], has_moves);
     assert_eq!(conflicts(conn, job).await, expected.conflicts, "{context}");
     for id in BTreeSet::from_iter(result.keys().chain(expected.state.keys())) {
         if !expected.conflicts.contains(id) {

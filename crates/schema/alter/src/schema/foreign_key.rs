@@ -108,7 +108,7 @@ pub(super) fn implicit_index_changes(table: &TableInfo, action: &AlterAction) ->
             let key = implicit_index_spec(spec);
             if ids
                 .and_then(|ids| table.path_by(&ids))
-                .is_some_and(|path| !is_misnamed(table, path, &key))
+                .is_some_and(|path| spec.is_restored || !is_misnamed(table, path, &key))
             {
                 return Vec::new();
             }

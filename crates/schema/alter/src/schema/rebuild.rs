@@ -86,14 +86,8 @@ fn foreign_key_spec(key: &ForeignKey, old: &TableInfo, after: &TableInfo) -> For
         column.map_or(name, |column| &column.name).clone()
     };
     ForeignKeySpec {
-        name: Some(key.name.clone()),
-        index_name: None,
         keys_before: after.indexes.len(),
         columns: key.columns.iter().map(present_name).collect(),
-        ref_schema: key.ref_schema.clone(),
-        ref_table: key.ref_table.clone(),
-        ref_columns: key.ref_columns.clone(),
-        on_delete: key.on_delete,
-        on_update: key.on_update,
+        ..key.into()
     }
 }

@@ -200,12 +200,14 @@ impl Worker {
                 tracing::warn!(job = job.id, %error, "a statement of a job failed; continuing from the checkpoint");
                 return Ok(StepAction::JobOnly);
             }
-            Err(error) if error.code() == code::disk_full => {
-                (next.state, next.pause_reason) = (JobState::Pausing, error.to_string());
+            Err(error) if self.is_disk_full(&error) => {
+                (next.state, next.pause_reason) = (JobState::Pausing, error.message);
                 return Ok(StepAction::JobOnly);
             }
-            Err(error) if error.class() == ErrorClass::Transient || !reverts => return Err(error.into()),
-            Err(error) => next.stop_reverting(&error, run.journal),
+            Err(error) if error.class() == ErrorClass::Transient || !reverts => {
+                return Err(DdlError::from(error).into());
+            }
+            Err(error) => next.stop_reverting(&error.into(), run.journal),
             Ok(()) if reverts && head.conflicts > 0 => {
                 let (rows, id) = (head.conflicts, run.journal);
                 let message = format!(
@@ -226,6 +228,12 @@ impl Worker {
         }
         next.adopt_results(head, reverts);
         Ok(StepAction::JobOnly)
+    }
+
+    /// Returns whether a script has failed for lack of space. The errors of the journal's own writes have no code.
+    fn is_disk_full(&self, error: &ilmenite_error::Error) -> bool {
+        error.code == code::disk_full
+            || (error.class() == ErrorClass::Resource && self.store.disk_shortfall() > 0)
     }
 
     /// Shows the transactions that block a script's statements, and kills them if the job is forced.

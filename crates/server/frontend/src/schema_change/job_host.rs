@@ -24,9 +24,8 @@ impl JobHost for SqlHost {
         super::deferred::resolve(job, session, view)
     }
 
-    fn run_script(&self, task: ScriptTask) -> BoxFuture<'static, ilmenite_alter::Result<()>> {
-        let services = self.0.clone();
-        Box::pin(async move { Ok(crate::script_job::run(services, task).await?) })
+    fn run_script(&self, task: ScriptTask) -> BoxFuture<'static, ilmenite_error::Result<()>> {
+        Box::pin(crate::script_job::run(self.0.clone(), task))
     }
 
     fn kill<'a>(

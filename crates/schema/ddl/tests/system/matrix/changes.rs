@@ -65,6 +65,7 @@ pub(super) fn renumbered() -> Vec<AlterAction> {
 /// Builds `FOREIGN KEY (id) REFERENCES t (id)`.
 pub(super) fn referring() -> ForeignKeySpec {
     ForeignKeySpec {
+        is_restored: false,
         name: None,
         index_name: None,
         keys_before: 0,
