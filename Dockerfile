@@ -1,6 +1,6 @@
 # Builds an image that runs `ilmenite server`. See docs/install.md.
 
-FROM rust:1-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /src
 COPY . .
 RUN cargo build --profile dist --locked && strip target/dist/ilmenite

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Django's own test suite, from its source package, against a server: PORT [GROUP…], without groups those that use the database.
-# Needs Python 3.10 or later and what mysqlclient is built with (Debian: libmariadb-dev pkg-config).
+# Needs Python 3.15 or later and what mysqlclient is built with (Debian: libmariadb-dev pkg-config).
 set -eu
 version=5.2.20
 port=$1

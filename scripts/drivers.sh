@@ -1,6 +1,6 @@
 #!/bin/sh
 # The suites of PyMySQL, mysqlclient and go-sql-driver, from their source packages, against a server: PORT [pymysql | mysqlclient | go]…
-# Needs Python 3.10 or later; mysqlclient a C compiler and the client library of MySQL or MariaDB; go-sql-driver Go.
+# Needs Python 3.15 or later; mysqlclient a C compiler and the client library of MySQL or MariaDB; go-sql-driver Go.
 set -eu
 port=$1
 shift

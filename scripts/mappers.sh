@@ -1,5 +1,5 @@
 #!/bin/sh
-# Object-relational mappers of Node with what they do by default, against a server: PORT. Needs Node 20 or later.
+# Object-relational mappers of Node with what they do by default, against a server: PORT. Needs Node 26 or later.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 work=${SUITES:-${TMPDIR:-/tmp}/ilmenite-suites}/mappers

@@ -1,5 +1,5 @@
 #!/bin/sh
-# SQLAlchemy's own suite for its dialects, from its source package, against a server: PORT [TEST…]. Needs Python 3.10 or later.
+# SQLAlchemy's own suite for its dialects, from its source package, against a server: PORT [TEST…]. Needs Python 3.15 or later.
 set -eu
 version=2.1.10
 port=$1

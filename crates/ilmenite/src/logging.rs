@@ -82,7 +82,7 @@ where
         let meta = event.metadata();
         let now = clock::since_epoch();
         let now = Timestamp::new(now.as_secs() as i64, now.subsec_nanos() as i32).unwrap_or(Timestamp::MAX);
-        let now = now.to_zoned(TimeZone::system());
+        let now = now.to_zoned_datetime(TimeZone::system());
         write!(
             out,
             "[{}] [{}]",

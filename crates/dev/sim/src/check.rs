@@ -10,7 +10,7 @@ use ilmenite_codec::key::decode_table_id;
 use ilmenite_ddl::{Job, JobState};
 use ilmenite_store::Timestamp;
 use ilmenite_table::{IndexCodec, check_table_at};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

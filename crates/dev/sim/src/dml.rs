@@ -12,7 +12,7 @@ use ilmenite_store::{Error as StoreError, Transaction, TxnMode};
 use ilmenite_table::{Error as WriteError, RowId, RowOutcome};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::exchange;
 use crate::node::Node;

@@ -12,7 +12,7 @@ use ilmenite_catalog::{Name, TableId, TableInfo, TableRef, TransactionPins};
 use ilmenite_codec::HandleRef;
 use ilmenite_codec::key::{decode_table_id, record_key};
 use ilmenite_ddl::{Job, JobState};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 use crate::jobs::finished_jobs;

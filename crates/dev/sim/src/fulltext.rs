@@ -7,7 +7,7 @@ use ilmenite_catalog::{FulltextInfo, FulltextParser, IndexInfo, SchemaState, Tab
 use ilmenite_codec::HandleRef;
 use ilmenite_codec::fulltext::Posting;
 use ilmenite_codec::key::{decode_record_handle, index_prefix, record_prefix};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 use crate::sim::Sim;

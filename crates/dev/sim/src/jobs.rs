@@ -11,7 +11,7 @@ use ilmenite_alter::{
 use ilmenite_catalog::{Name, SchemaState};
 use ilmenite_ddl::{Job, JobStage, JobState};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio_util::sync::CancellationToken;
 
 use crate::node::Node;

@@ -51,7 +51,7 @@ impl Log {
         let mut bytes = [0; 64];
         let all = std::iter::once(&now_ms).chain(numbers);
         let mut len = 0;
-        for (chunk, number) in bytes.chunks_exact_mut(8).zip(all) {
+        for (chunk, number) in bytes.as_chunks_mut::<8>().0.iter_mut().zip(all) {
             chunk.copy_from_slice(&number.to_le_bytes());
             len += 8;
         }

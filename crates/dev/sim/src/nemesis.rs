@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ilmenite_catalog::NodeRole;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
 use crate::bucket_state::BucketFault;

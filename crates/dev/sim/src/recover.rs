@@ -13,7 +13,7 @@ use ilmenite_codec::key::record_range;
 use ilmenite_ddl::Job;
 use ilmenite_store::{Transaction, TxnMode};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::Value;
 
 use crate::jobs::{self, live_jobs};

@@ -9,7 +9,7 @@ use std::time::Duration;
 use ilmenite_base::SimulatedEnvironment;
 use ilmenite_catalog::NodeRole;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
 use crate::log::Log;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use ilmenite_alter::VerifyLevel;
 use ilmenite_backfill::BackfillTuning;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::mutation::Mutation;
 use crate::node::NodeSettings;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ilmenite_catalog::NodeRole;
 use ilmenite_store::StoreRef;
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use tokio_util::sync::CancellationToken;
 

@@ -22,7 +22,7 @@ use ilmenite_table::{
     OldRow, Partitioner, Row, RowChange, RowOutcome, TableWriter, WriteOptions, handle_layout, row_column,
 };
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 /// The lock wait timeout.

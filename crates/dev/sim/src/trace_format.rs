@@ -38,8 +38,9 @@ pub(crate) fn shown(key: &[u8]) -> String {
         let Some(rest) = key.strip_prefix(prefix.as_bytes()) else {
             continue;
         };
-        let (words, rest) = (rest.chunks_exact(8), rest.chunks_exact(8).remainder());
+        let (words, rest) = rest.as_chunks::<8>();
         let ids: Vec<String> = words
+            .iter()
             .map(|word| {
                 word.iter()
                     .fold(0u64, |n, byte| (n << 8) | u64::from(*byte))

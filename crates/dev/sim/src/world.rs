@@ -14,7 +14,7 @@ use ilmenite_storage_testing::memory_store::MemoryStoreModel;
 use ilmenite_store::Timestamp;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::bucket_state::BucketState;
 use crate::data_model::DataModel;

@@ -2,7 +2,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "this module wraps the system RNG")]
 
-use rand::{Rng, RngCore};
+use rand::{Rng, RngExt};
 
 use crate::simulated;
 
@@ -13,7 +13,7 @@ pub fn fraction() -> f64 {
 
 /// Returns random bytes for unique ids and secrets. The bytes are unpredictable except in simulations.
 pub fn bytes<const N: usize>() -> [u8; N] {
-    fn generate<const N: usize>(mut rng: impl RngCore) -> [u8; N] {
+    fn generate<const N: usize>(mut rng: impl Rng) -> [u8; N] {
         let mut bytes = [0; N];
         rng.fill_bytes(&mut bytes);
         bytes

@@ -62,7 +62,9 @@ fn rewrite(signature: &mut Signature, body: Option<&mut Block>) {
 
     // As in an `async fn`, the future owns each argument whole, even if the body uses only a part of it.
     let owned = signature.inputs.iter().filter_map(|input| match input {
-        FnArg::Receiver(receiver) if receiver.reference.is_none() => Some(receiver.self_token.into()),
+        FnArg::Receiver(receiver) if !matches!(receiver.kind, syn::ReceiverKind::Reference(..)) => {
+            Some(receiver.self_token.into())
+        }
         FnArg::Typed(argument) => match (&*argument.pat, &*argument.ty) {
             (_, Type::Reference(_)) => None,
             (Pat::Ident(name), _) => Some(name.ident.clone()),
@@ -89,7 +91,7 @@ struct NameElidedLifetimes;
 
 impl VisitMut for NameElidedLifetimes {
     fn visit_receiver_mut(&mut self, receiver: &mut syn::Receiver) {
-        if let Some((_, lifetime)) = &mut receiver.reference {
+        if let syn::ReceiverKind::Reference(_, lifetime, _) = &mut receiver.kind {
             lifetime.get_or_insert(parse_quote!('call));
         }
         visit_mut::visit_receiver_mut(self, receiver);

@@ -47,8 +47,19 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     }
 }
 
-fn provider() -> Arc<CryptoProvider> {
+/// Returns the cryptography of all TLS connections.
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange, but object_store and mysql_async use it too"
+)]
+pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
+}
+
+/// Makes `provider` the default of the process, which HTTP clients need even for plain HTTP.
+pub fn install_provider() {
+    // This fails only if a provider is installed already.
+    drop(Arc::unwrap_or_clone(provider()).install_default());
 }
 
 impl PemFiles {

@@ -92,7 +92,7 @@ impl FixedBinaryType {
 
     /// Reads a value's binary form, which must have the type's size.
     pub fn decode(self, binary: &[u8]) -> Option<FixedBinary> {
-        let mut value = Some(self.zero()).filter(|_| binary.len() == self.size())?;
+        let mut value = (binary.len() == self.size()).then(|| self.zero())?;
         value.bytes[16 - binary.len()..].copy_from_slice(binary);
         Some(value)
     }

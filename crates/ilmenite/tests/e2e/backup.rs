@@ -7,7 +7,7 @@ use ilmenite_testkit::{by_tier, data_root, rounds, seed};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::support::cluster::Cluster;
 use crate::support::{Server, admin_check, binary, connect_as, output, rows, run, wait_until, within};

@@ -9,7 +9,7 @@ use ilmenite_testkit::{rounds, seed};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error, Row};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::support::cluster::{Cluster, StoreProcess};
 use crate::support::{Server, admin_check, job, rows, run, text, within};

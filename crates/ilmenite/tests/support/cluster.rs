@@ -23,7 +23,7 @@ use ilmenite_proto::tikvpb::tikv_client::TikvClient;
 use ilmenite_testkit::{by_tier, data_directory};
 use mysql_async::{Conn, Opts};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
 
 use super::{Program, Server, files_below, reserve_port, run};

@@ -15,7 +15,7 @@ use ilmenite_testkit::by_tier;
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error, Opts, Params};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::{rows, run};
 use row::{Row, Statement, delete, insert, set_u, statement, update};

@@ -22,7 +22,7 @@ use ilmenite_testkit::{assert_time_limit, by_tier, rounds, seed};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::support::changes::{BUILDS, CHANGES, Change, SYSBENCH_BUILD};
 use crate::support::cluster::{

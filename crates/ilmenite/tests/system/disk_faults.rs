@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use ilmenite_testkit::{assert_time_limit, by_tier, rounds, seed};
 use mysql_async::prelude::Queryable;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::support::minio::Minio;
 use crate::support::{Server, http, number, run, wait_until, within};

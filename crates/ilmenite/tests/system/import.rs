@@ -8,7 +8,7 @@ use ilmenite_testkit::{by_tier, rounds, seed};
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::support::cluster::Cluster;
 use crate::support::{Server, admin_check, code, job, rows, run, value, wait_until, within};

@@ -7,7 +7,7 @@ use ilmenite_testkit::{by_tier, rounds, seed};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::support::hold::{Hold, INGEST};
 use crate::support::load::{TABLE, WriteWorkload, create};

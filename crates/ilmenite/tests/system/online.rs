@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use ilmenite_testkit::{by_tier, seed};
 use mysql_async::Conn;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::support::load::{TABLE, WriteWorkload, create};
 use crate::support::{Server, admin_check, files_below, job, rows, run, within};

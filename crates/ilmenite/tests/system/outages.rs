@@ -8,7 +8,7 @@ use ilmenite_testkit::{assert_time_limit, seed};
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::support::changes::{BUILDS, Change};

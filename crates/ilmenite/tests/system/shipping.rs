@@ -8,7 +8,7 @@ use ilmenite_testkit::{by_tier, data_directory, rounds, seed};
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::task::JoinHandle;
 
 use crate::support::hold::Hold;

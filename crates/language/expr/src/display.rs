@@ -59,11 +59,11 @@ impl fmt::Display for Expr {
             }
             Op::Case => {
                 f.write_str("case")?;
-                let mut pairs = args.chunks_exact(2);
-                for pair in pairs.by_ref() {
+                let (pairs, otherwise) = args.as_chunks::<2>();
+                for pair in pairs {
                     write!(f, " when {} then {}", pair[0], pair[1])?;
                 }
-                if let [otherwise] = pairs.remainder() {
+                if let [otherwise] = otherwise {
                     write!(f, " else {otherwise}")?;
                 }
                 f.write_str(" end")

@@ -242,13 +242,13 @@ impl Expr {
     /// Returns the result expression that a CASE selects for this row, or `None` if no branch matches and
     /// there is no ELSE.
     fn branch(&self, row: &[Datum], ctx: &EvalContext) -> Result<Option<&Expr>> {
-        let mut args = self.args.chunks_exact(2);
-        for pair in args.by_ref() {
+        let (pairs, otherwise) = self.args.as_chunks::<2>();
+        for pair in pairs {
             if pair[0].eval_bool(row, ctx)? == Some(true) {
                 return Ok(Some(&pair[1]));
             }
         }
-        Ok(args.remainder().first())
+        Ok(otherwise.first())
     }
 
     fn coalesce(&self, row: &[Datum], ctx: &EvalContext) -> Result<Datum> {

@@ -85,7 +85,7 @@ pub fn covering(stored: &[u8], out: &mut Vec<Cell>) {
 /// Returns ascending, disjoint ranges that contain a cell of every geometry whose bounds meet `bounds`. An index
 /// that has `only_points` has no large cells to read, except the root.
 pub fn search_ranges(bounds: &Bounds, only_points: bool) -> Vec<RangeInclusive<Cell>> {
-    let mut ranges = vec![ROOT..=ROOT];
+    let mut ranges = vec![RangeInclusive::new(ROOT, ROOT)];
     for (size, corner) in bounds
         .rects()
         .flat_map(|rect| squares(rect, bounds.srid(), 1, SEARCHED_SQUARES))

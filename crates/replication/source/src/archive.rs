@@ -155,7 +155,7 @@ impl ArchiveOwner<'_> {
     /// Stores the error of an attempt to archive to `uri`, unless the credentials have been replaced since.
     async fn report(self, uri: &str, error: Error) {
         tracing::warn!(%error, "cannot archive the binary log; retrying");
-        let stored = self.update(|state| state.error = Some(error.message).filter(|_| state.uri == uri));
+        let stored = self.update(|state| state.error = (state.uri == uri).then_some(error.message));
         if let Err(error) = stored.await {
             tracing::debug!(%error, "cannot store the error of the archive");
         }

@@ -139,7 +139,8 @@ impl IndexEntry {
     }
 
     pub(crate) fn decode_all(value: &[u8]) -> impl Iterator<Item = IndexEntry> {
-        value.chunks_exact(Self::BYTES).map(|mut bytes| IndexEntry {
+        let entries = value.as_chunks::<{ Self::BYTES }>().0.iter();
+        entries.map(|entry| &entry[..]).map(|mut bytes| IndexEntry {
             commit_ts: Timestamp(bytes.get_u64()),
             file: bytes.get_u32(),
             offset: bytes.get_u64(),

@@ -1,9 +1,9 @@
 //! Renders the frame and navigation that all pages share, and the login and error pages.
 
 use axum::http::StatusCode;
-use axum::response::{Html, IntoResponse, Response};
+use axum::response::{self, IntoResponse, Response};
 use ilmenite_error::{Error, Result};
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use crate::assets::{ICON, SCRIPT, STYLE};
 use crate::page::{Page, RefreshRate, Section};
@@ -11,7 +11,7 @@ use crate::sessions::SessionUser;
 use crate::sql_client::BatchResults;
 use crate::widgets;
 
-fn frame(title: &str, refresh: bool, navigation: Markup, main: Markup) -> Html<String> {
+fn frame(title: &str, refresh: bool, navigation: Html, main: Html) -> response::Html<String> {
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -34,10 +34,10 @@ fn frame(title: &str, refresh: bool, navigation: Markup, main: Markup) -> Html<S
             }
         }
     };
-    Html(page.into_string())
+    response::Html(page.into_string())
 }
 
-fn navigation(section: Option<Section>, viewer: &SessionUser) -> Markup {
+fn navigation(section: Option<Section>, viewer: &SessionUser) -> Html {
     html! {
         header {
             a.brand href="/" { "Ilmenite" }
@@ -104,7 +104,7 @@ pub(crate) fn refusal(message: &str, back: &str, viewer: &SessionUser) -> Respon
     rejected(html! { p.notice.bad role="alert" { (message) } }, back, viewer)
 }
 
-fn rejected(message: Markup, back: &str, viewer: &SessionUser) -> Response {
+fn rejected(message: Html, back: &str, viewer: &SessionUser) -> Response {
     let main = html! {
         main id="main" {
             h1 { "The action failed" }

@@ -1,6 +1,6 @@
 //! Defines the interface of a console page, which chooses its queries and renders their results.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::sessions::SessionUser;
 use crate::sql_client::{BatchResults, QueryBatch};
@@ -49,9 +49,9 @@ pub(crate) trait Page: Send + Sync + 'static {
     fn batch(&self) -> QueryBatch;
     fn title(&self, results: &BatchResults) -> String;
     /// Renders the part that live updates do not replace, such as a search form.
-    fn head(&self, _: &BatchResults) -> Markup {
+    fn head(&self, _: &BatchResults) -> Html {
         html! {}
     }
-    fn body(&self, results: &BatchResults, viewer: &SessionUser) -> Markup;
+    fn body(&self, results: &BatchResults, viewer: &SessionUser) -> Html;
     fn refresh_rate(&self, results: &BatchResults) -> RefreshRate;
 }

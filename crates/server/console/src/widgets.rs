@@ -1,7 +1,7 @@
 //! Formats numbers and times, and renders the HTML fragments that several pages use.
 
 use ilmenite_error::{Error, Result};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::result_set::{ResultSet, Row, is_denied};
 use crate::sessions::SessionUser;
@@ -59,14 +59,14 @@ pub(crate) fn latency(seconds: f64) -> String {
 }
 
 /// Renders the beginning of a statement for a list.
-pub(crate) fn excerpt(text: &str) -> Markup {
+pub(crate) fn excerpt(text: &str) -> Html {
     let text = &without_dump_comments(text);
     let begin = &text[..text.floor_char_boundary(240)];
     html! { code { (begin) @if begin.len() < text.len() { " …" } } }
 }
 
 /// Renders a DATETIME that is in UTC. The script converts it to the browser's time zone.
-pub(crate) fn time(value: &str) -> Markup {
+pub(crate) fn time(value: &str) -> Html {
     let seconds = value.get(..19).unwrap_or(value);
     html! {
         time datetime=(format!("{}Z", seconds.replace(' ', "T"))) { (seconds) " UTC" }
@@ -75,11 +75,11 @@ pub(crate) fn time(value: &str) -> Markup {
 
 /// Renders the name of the time zone in which times are shown. The script replaces it with the browser's
 /// zone.
-pub(crate) fn time_zone() -> Markup {
+pub(crate) fn time_zone() -> Html {
     html! { span.zone { "UTC" } }
 }
 
-pub(crate) fn maybe_time(value: Option<&str>) -> Markup {
+pub(crate) fn maybe_time(value: Option<&str>) -> Html {
     match value {
         Some(value) => time(value),
         None => html! { span.dim { "–" } },
@@ -87,7 +87,7 @@ pub(crate) fn maybe_time(value: Option<&str>) -> Markup {
 }
 
 /// Renders a progress bar followed by its percentage.
-pub(crate) fn bar(percent: f64, of: &str) -> Markup {
+pub(crate) fn bar(percent: f64, of: &str) -> Html {
     let shown = percent.clamp(0.0, 100.0);
     html! {
         span.bar {
@@ -109,7 +109,7 @@ pub(crate) fn job_state(job: Row<'_>) -> &str {
 }
 
 /// Renders a job's state as a word, in a colour that indicates its category.
-pub(crate) fn state_badge(job: Row<'_>) -> Markup {
+pub(crate) fn state_badge(job: Row<'_>) -> Html {
     let state = job_state(job);
     let category = match state {
         "running" | "queueing" => "active",
@@ -121,7 +121,7 @@ pub(crate) fn state_badge(job: Row<'_>) -> Markup {
 }
 
 /// Renders links to the earlier jobs that must finish before `job` can start.
-pub(crate) fn blocking_jobs(job: Row<'_>) -> Option<Markup> {
+pub(crate) fn blocking_jobs(job: Row<'_>) -> Option<Html> {
     let ids = job.get("BLOCKED_BY_JOBS")?.split(',');
     Some(html! {
         @for (nth, id) in ids.enumerate() {
@@ -135,8 +135,8 @@ pub(crate) fn blocking_jobs(job: Row<'_>) -> Option<Markup> {
 pub(crate) fn rows_or_message(
     result: Option<&Result<ResultSet>>,
     nothing: &str,
-    draw: impl FnOnce(&ResultSet) -> Markup,
-) -> Markup {
+    draw: impl FnOnce(&ResultSet) -> Html,
+) -> Html {
     match result {
         Some(Ok(result)) if result.is_empty() => html! { p.empty { (nothing) } },
         Some(Ok(result)) => draw(result),
@@ -145,7 +145,7 @@ pub(crate) fn rows_or_message(
     }
 }
 
-pub(crate) fn error_notice(error: &Error) -> Markup {
+pub(crate) fn error_notice(error: &Error) -> Html {
     html! {
         @if is_denied(error) {
             p.notice { "Your account lacks the privilege to see this. " span.dim { (error.message) } }
@@ -156,7 +156,7 @@ pub(crate) fn error_notice(error: &Error) -> Markup {
 }
 
 /// Renders the entries of a `dl.facts` list, and omits those without a value.
-pub(crate) fn facts(facts: &[(&str, Option<String>)]) -> Markup {
+pub(crate) fn facts(facts: &[(&str, Option<String>)]) -> Html {
     html! {
         @for (name, fact) in facts {
             @if let Some(fact) = fact { div { dt { (name) } dd { (fact) } } }
@@ -165,7 +165,7 @@ pub(crate) fn facts(facts: &[(&str, Option<String>)]) -> Markup {
 }
 
 /// Renders a POST form that includes the CSRF token.
-pub(crate) fn post_form(viewer: &SessionUser, action: &str, inside: Markup) -> Markup {
+pub(crate) fn post_form(viewer: &SessionUser, action: &str, inside: Html) -> Html {
     html! {
         form method="post" action=(action) {
             input type="hidden" name="token" value=(viewer.form_token);
@@ -175,7 +175,7 @@ pub(crate) fn post_form(viewer: &SessionUser, action: &str, inside: Markup) -> M
 }
 
 /// Renders a button that opens a popover with an explanation and the form, which prevents accidental clicks.
-pub(crate) fn confirmed(id: &str, label: &str, explanation: &str, form: Markup) -> Markup {
+pub(crate) fn confirmed(id: &str, label: &str, explanation: &str, form: Html) -> Html {
     html! {
         details.confirm id=(id) {
             summary { (label) "…" }
@@ -188,7 +188,7 @@ pub(crate) fn confirmed(id: &str, label: &str, explanation: &str, form: Markup) 
 }
 
 /// Wraps a table in a region that scrolls horizontally, also by keyboard.
-pub(crate) fn scrollable(label: &str, table: Markup) -> Markup {
+pub(crate) fn scrollable(label: &str, table: Html) -> Html {
     html! {
         div.scrollable role="region" aria-label=(label) tabindex="0" { (table) }
     }

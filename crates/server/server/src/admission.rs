@@ -94,7 +94,7 @@ impl Admission {
     pub(crate) fn enter(&self, limit: usize) -> Option<AuthenticatedConnectionGuard<'_>> {
         let admitted = self
             .open
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |open| {
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |open| {
                 (open < limit).then_some(open + 1)
             });
         admitted.is_ok().then(|| AuthenticatedConnectionGuard(self))

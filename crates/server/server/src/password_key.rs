@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ilmenite_error::{Error, Result};
+use rand::rand_core::UnwrapErr;
+use rand::rngs::SysRng;
 use rsa::pkcs8::{EncodePublicKey, LineEnding};
-use rsa::rand_core::{CryptoRngCore, OsRng};
-use rsa::{Oaep, RsaPrivateKey};
+use rsa::rand_core::CryptoRng;
+use rsa::{Oaep, PrivateKey};
 use sha1::Sha1;
 use tokio::sync::OnceCell;
 use tokio::task::spawn_blocking;
@@ -17,13 +19,13 @@ const RSA_BITS: usize = 2048;
 /// second.
 #[derive(Default)]
 pub(crate) struct PasswordKey {
-    key: OnceCell<Arc<RsaPrivateKey>>,
+    key: OnceCell<Arc<PrivateKey>>,
 }
 
 impl PasswordKey {
-    async fn get(&self) -> Result<&Arc<RsaPrivateKey>> {
+    async fn get(&self) -> Result<&Arc<PrivateKey>> {
         let generate = || async {
-            let generated = spawn_blocking(|| RsaPrivateKey::new(&mut OsRng, RSA_BITS)).await;
+            let generated = spawn_blocking(|| PrivateKey::new(&mut UnwrapErr(SysRng), RSA_BITS)).await;
             generated.map_err(unusable)?.map(Arc::new).map_err(unusable)
         };
         self.key.get_or_try_init(generate).await
@@ -37,7 +39,7 @@ impl PasswordKey {
     /// Decrypts a password. Returns `None` if `encrypted` was not encrypted with this key.
     pub(crate) async fn decrypt(&self, encrypted: Bytes) -> Result<Option<Vec<u8>>> {
         let key = self.get().await?.clone();
-        let decrypted = spawn_blocking(move || decrypt_blinded(&key, &mut OsRng, &encrypted));
+        let decrypted = spawn_blocking(move || decrypt_blinded(&key, &mut UnwrapErr(SysRng), &encrypted));
         decrypted.await.map_err(unusable)
     }
 }
@@ -45,8 +47,8 @@ impl PasswordKey {
 /// Decrypts with RSA-OAEP and SHA-1, the padding that `caching_sha2_password` clients use. An unauthenticated
 /// client chooses the ciphertext, so it is blinded with a random factor. The exponentiation's running time
 /// would otherwise reveal information about the private key.
-fn decrypt_blinded(key: &RsaPrivateKey, rng: &mut impl CryptoRngCore, encrypted: &[u8]) -> Option<Vec<u8>> {
-    key.decrypt_blinded(rng, Oaep::new::<Sha1>(), encrypted).ok()
+fn decrypt_blinded(key: &PrivateKey, rng: &mut impl CryptoRng, encrypted: &[u8]) -> Option<Vec<u8>> {
+    key.decrypt_blinded(rng, Oaep::<Sha1>::new(), encrypted).ok()
 }
 
 fn unusable(error: impl std::fmt::Display) -> Error {
@@ -56,45 +58,44 @@ fn unusable(error: impl std::fmt::Display) -> Error {
 
 #[cfg(test)]
 mod tests {
-    use rsa::rand_core::{self, CryptoRng, RngCore, impls};
+    use std::convert::Infallible;
+
+    use rsa::rand_core::{TryCryptoRng, TryRng, utils};
 
     use super::*;
 
     /// A random number generator that counts the bytes that it supplies.
     struct CountingRng(usize);
 
-    impl CryptoRng for CountingRng {}
+    impl TryCryptoRng for CountingRng {}
 
-    impl RngCore for CountingRng {
-        fn next_u32(&mut self) -> u32 {
-            impls::next_u32_via_fill(self)
+    impl TryRng for CountingRng {
+        type Error = Infallible;
+
+        fn try_next_u32(&mut self) -> Result<u32, Infallible> {
+            utils::next_word_via_fill(self)
         }
 
-        fn next_u64(&mut self) -> u64 {
-            impls::next_u64_via_fill(self)
+        fn try_next_u64(&mut self) -> Result<u64, Infallible> {
+            utils::next_word_via_fill(self)
         }
 
-        fn fill_bytes(&mut self, bytes: &mut [u8]) {
+        fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
             self.0 += bytes.len();
-            OsRng.fill_bytes(bytes);
-        }
-
-        fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), rand_core::Error> {
-            self.fill_bytes(bytes);
-            Ok(())
+            UnwrapErr(SysRng).try_fill_bytes(bytes)
         }
     }
 
     #[test]
     fn decryption_draws_a_blinding_factor_as_long_as_the_key() {
-        let key = RsaPrivateKey::new(&mut OsRng, 512).unwrap();
+        let key = PrivateKey::new(&mut UnwrapErr(SysRng), 1024).unwrap();
         let public = key.to_public_key();
         let encrypted = public
-            .encrypt(&mut OsRng, Oaep::new::<Sha1>(), b"secret")
+            .encrypt(&mut UnwrapErr(SysRng), Oaep::<Sha1>::new(), b"secret")
             .unwrap();
         let mut rng = CountingRng(0);
         assert_eq!(decrypt_blinded(&key, &mut rng, &encrypted).unwrap(), b"secret");
-        assert!(rng.0 >= 512 / 8, "{}", rng.0);
-        assert_eq!(decrypt_blinded(&key, &mut rng, &[7; 64]), None);
+        assert!(rng.0 >= 1024 / 8, "{}", rng.0);
+        assert_eq!(decrypt_blinded(&key, &mut rng, &[7; 128]), None);
     }
 }

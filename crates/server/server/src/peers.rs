@@ -15,9 +15,7 @@ const IDLE: Duration = Duration::from_secs(60);
 
 /// Builds an HTTP client that keeps up to `idle_connections` idle connections to each node.
 pub(crate) fn client(idle_connections: usize) -> Result<reqwest::Client, String> {
-    // reqwest needs a TLS provider even for plain HTTP. Installing one fails only if a provider is already
-    // installed, so the error is ignored.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    ilmenite_tls::install_provider();
     reqwest::Client::builder()
         // Nodes connect to each other directly, regardless of proxy environment variables.
         .no_proxy()

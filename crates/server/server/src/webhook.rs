@@ -140,8 +140,7 @@ async fn message(engine: &NodeServices, event: &JobEvent) -> Result<String> {
 async fn post(to: &WebhookTarget, body: &str) -> Result<()> {
     // The client is created lazily, because creating it loads the system's certificates.
     static CLIENT: LazyLock<reqwest::Result<reqwest::Client>> = LazyLock::new(|| {
-        // Installing the TLS provider fails only if one is already installed, so the error is ignored.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        ilmenite_tls::install_provider();
         // Redirects and proxies are disabled, because they would bypass the check that the webhook's IP
         // address is permitted.
         let direct = reqwest::Client::builder().redirect(Policy::none()).no_proxy();

@@ -180,7 +180,7 @@ fn type_columns(field_type: &FieldType, number: fn(u64) -> Datum) -> [Datum; 9] 
         field_type.tp,
         TypeCode::DateTime | TypeCode::Timestamp | TypeCode::Duration
     );
-    let collation = Some(field_type.collation).filter(|_| has_charset(field_type));
+    let collation = has_charset(field_type).then_some(field_type.collation);
     [
         Datum::text(type_name(field_type)),
         chars.map_or(Datum::Null, Datum::Int),

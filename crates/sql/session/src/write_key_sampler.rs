@@ -75,8 +75,8 @@ impl State {
         if minute.keys.len() == KEYS_MAX {
             // Halve the sample by keeping a random key from each pair. A fixed choice would be biased,
             // because applications write to their tables in a repeating order.
-            let one = |two: &mut [Vec<u8>]| std::mem::take(&mut two[usize::from(rng::fraction() < 0.5)]);
-            minute.keys = minute.keys.chunks_exact_mut(2).map(one).collect();
+            let one = |two: &mut [Vec<u8>; 2]| std::mem::take(&mut two[usize::from(rng::fraction() < 0.5)]);
+            minute.keys = minute.keys.as_chunks_mut().0.iter_mut().map(one).collect();
             minute.rows_each *= 2;
         }
         self.to_pass = (rng::fraction() * (2 * minute.rows_each - 1) as f64) as u64;

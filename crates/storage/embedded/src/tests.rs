@@ -93,7 +93,7 @@ fn files_in(folder: &std::path::Path) -> Vec<std::path::PathBuf> {
 
 /// Returns text that does not compress.
 fn noise(bytes: usize) -> String {
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
     let letters = rand::rngs::StdRng::seed_from_u64(1).sample_iter(rand::distr::Alphanumeric);
     letters.take(bytes).map(char::from).collect()
 }

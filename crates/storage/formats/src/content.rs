@@ -167,7 +167,7 @@ impl TextEncoding {
 
 /// Recognizes UTF-16 without a byte order mark by the zero byte in every ASCII character.
 fn unmarked_utf16(head: &[u8]) -> Option<&'static Encoding> {
-    let pairs = head[..head.len().min(512)].chunks_exact(2);
+    let pairs = head[..head.len().min(512)].as_chunks::<2>().0.iter();
     let is_text = |byte: u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
     let is_ascii = |zero: usize| {
         let ascii = pairs

@@ -24,9 +24,9 @@ impl KeyList {
 
     /// Returns the keys in `range`, in no particular order.
     pub(crate) fn within<'l>(&'l self, range: &'l KeyRange) -> impl Iterator<Item = &'l Bytes> {
-        let runs = self.0.chunks_exact(RUN_KEYS);
-        let unsorted = runs.remainder().iter().filter(|key| range.contains(key));
-        let sorted = runs.flat_map(|run| {
+        let (runs, rest) = self.0.as_chunks::<RUN_KEYS>();
+        let unsorted = rest.iter().filter(|key| range.contains(key));
+        let sorted = runs.iter().flat_map(|run| {
             let from = run.partition_point(|key| *key < range.start);
             run[from..].iter().take_while(|key| range.contains(key))
         });

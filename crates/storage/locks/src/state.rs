@@ -7,7 +7,7 @@ use std::time::Instant;
 use ahash::AHashMap;
 use bytes::Bytes;
 use ilmenite_store::{DeadlockCost, Error, LockKind, Result, Timestamp};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use tokio::sync::oneshot;
 
 use crate::key_list::KeyList;
@@ -37,7 +37,7 @@ impl Owner {
 }
 
 pub(crate) struct KeyLock {
-    pub holders: SmallVec<[Owner; 1]>,
+    pub holders: SmallVec<Owner, 1>,
     pub is_exclusive: bool,
     /// Whether the key had a version when it was last read under the lock.
     pub existed: bool,
@@ -100,7 +100,7 @@ impl State {
         key: &Bytes,
         kind: LockKind,
         id: u64,
-    ) -> SmallVec<[Owner; 1]> {
+    ) -> SmallVec<Owner, 1> {
         let (mut found, mut is_holder) = (SmallVec::new(), false);
         if let Some(lock) = self.keys.get(key) {
             is_holder = lock.holders.contains(&Owner::of(txn));
@@ -186,7 +186,7 @@ impl State {
             }
             Entry::Vacant(entry) => {
                 entry.insert(KeyLock {
-                    holders: smallvec![owner],
+                    holders: SmallVec::from([owner]),
                     is_exclusive: !kind.is_shared(),
                     existed: false,
                     is_charged,

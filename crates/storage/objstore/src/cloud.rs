@@ -65,7 +65,7 @@ impl CloudBackend {
     /// Validates the URI without sending a request, so invalid credentials are detected only by the first
     /// request.
     pub(crate) fn open(uri: &StorageUri, environment: &Environment) -> Result<CloudBackend> {
-        install_crypto();
+        ilmenite_tls::install_provider();
         let clients = match uri.scheme {
             Scheme::S3 => ClientSource::S3(Box::new(s3::S3Settings::new(uri, environment)?), OnceCell::new()),
             Scheme::Gcs => ClientSource::Ready(gcs::client(uri)?),
@@ -155,14 +155,6 @@ impl CloudBackend {
 /// Converts an error of a client builder.
 fn unusable(uri: &StorageUri, error: &object_store::Error) -> Error {
     uri.invalid(uri.secrets().scrub(&classify::full_text(error)))
-}
-
-/// Installs ring as the rustls crypto provider, unless the process already has a provider.
-fn install_crypto() {
-    if rustls::crypto::CryptoProvider::get_default().is_none() {
-        // An error means that another thread installed a provider first, which is fine.
-        drop(rustls::crypto::ring::default_provider().install_default());
-    }
 }
 
 /// Converts a path without escaping it. `Path::from` would percent-encode some characters of a user's prefix

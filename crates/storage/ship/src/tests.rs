@@ -14,7 +14,7 @@ use ilmenite_objstore::{ObjectStorage, Op, StorageErrorKind};
 use ilmenite_storage_testing::object_faults::{Fault, Faults, Rule};
 use ilmenite_store::{Check, CommitRequest, KeyRange, KvBatch, Mutation, ScanOptions, Store, Timestamp};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::{Error, Leader, ShipOptions, Standby, restore};
 

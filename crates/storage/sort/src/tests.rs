@@ -15,7 +15,7 @@ use bytes::Bytes;
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_store::{EntryDigest, KeyRange, KvBatch};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio_util::sync::CancellationToken;
 
 use crate::run::overlap;

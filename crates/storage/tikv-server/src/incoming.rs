@@ -114,7 +114,7 @@ fn settings(beginning: &[u8]) -> Option<&[u8]> {
 }
 
 fn ask_for_background(settings: &[u8]) -> bool {
-    let mut all = settings.chunks_exact(SETTING_BYTES);
+    let mut all = settings.as_chunks::<SETTING_BYTES>().0.iter();
     all.any(|one| one[..2] == INITIAL_WINDOW_SIZE && one[2..] == BACKGROUND_WINDOW_BYTES.to_be_bytes())
 }
 

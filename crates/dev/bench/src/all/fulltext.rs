@@ -1,7 +1,7 @@
 //! Times `ADD FULLTEXT` and several kinds of search, on documents whose words have a Zipf distribution.
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::limit;
 use super::testbed::{SectionReport, Testbed};

@@ -47,7 +47,7 @@ impl ByteWeights {
 
     /// Removes trailing spaces, including no-break spaces if they have the weight of a space.
     fn trimmed<'t>(&self, page: &CodePage, mut text: &'t [u8]) -> &'t [u8] {
-        let no_break = || self.of_character(page, '\u{a0}').eq([b' ']);
+        let no_break = || self.of_character(page, '\u{a0}').eq(*b" ");
         loop {
             text = match text {
                 [rest @ .., b' '] => rest,

@@ -511,7 +511,7 @@ fn from_fixed_width(text: &[u8], width: usize) -> Vec<u8> {
 fn from_utf16(text: &[u8], unit: fn([u8; 2]) -> u16) -> Vec<u8> {
     let (first, rest) = text.split_at(text.len() % 2);
     let units = first.iter().map(|byte| unit([0, *byte]));
-    let units = units.chain(rest.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])));
+    let units = units.chain(rest.as_chunks().0.iter().map(|pair| unit(*pair)));
     let mut out = Vec::with_capacity(text.len());
     for character in char::decode_utf16(units) {
         match character {

@@ -86,7 +86,7 @@ pub(super) static CP1250: CodePage = CodePage {
 pub(super) static CP1251: CodePage = CodePage {
     encoding: encoding_rs::WINDOWS_1251,
     is_pair: |_| false,
-    absent: &[0x98..=0x98],
+    absent: &[RangeInclusive::new(0x98, 0x98)],
     remapped: &[],
     tables: OnceLock::new(),
 };

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use ilmenite_testkit::{assert_time_limit, data_directory};
 use mysql_async::{Conn, Opts};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::support::cluster::Cluster;
 use crate::support::raw_client::RawMysqlClient;

@@ -53,7 +53,7 @@ pub(crate) mod tls {
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            rustls::crypto::ring::default_provider()
+            ilmenite_tls::provider()
                 .signature_verification_algorithms
                 .supported_schemes()
         }
@@ -67,7 +67,7 @@ pub(crate) mod tls {
     pub(crate) fn client_showing(
         certificate: Option<(CertificateDer<'static>, PrivateKeyDer<'static>)>,
     ) -> ClientConnection {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = ilmenite_tls::provider();
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .expect("ring knows the usual versions")

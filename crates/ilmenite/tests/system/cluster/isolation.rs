@@ -8,7 +8,7 @@ use ilmenite_testkit::{rounds, seed};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Error};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::support::cluster::Cluster;
 use crate::support::{Server, code, rows, run, value, within};

@@ -9,7 +9,7 @@ use ilmenite_testkit::{by_tier, seed};
 use mysql_async::{Conn, Error, prelude::Queryable};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::support::raw_client::RawMysqlClient;
 use crate::support::{Server, run, within};

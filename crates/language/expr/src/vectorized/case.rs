@@ -35,8 +35,8 @@ impl Expr {
             Ok(())
         };
         let mut left: Vec<usize> = (0..rows.len()).collect();
-        let mut branches = self.args.chunks_exact(2);
-        for branch in branches.by_ref() {
+        let (branches, otherwise) = self.args.as_chunks::<2>();
+        for branch in branches {
             if left.is_empty() {
                 continue;
             }
@@ -53,7 +53,7 @@ impl Expr {
             add(&branch[1], &met, &mut places)?;
             left = others;
         }
-        if let [otherwise] = branches.remainder() {
+        if let [otherwise] = otherwise {
             add(otherwise, &left, &mut places)?;
         }
         let pieces: Vec<&Column> = pieces.iter().map(|piece| &**piece).collect();

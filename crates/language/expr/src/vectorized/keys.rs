@@ -81,7 +81,7 @@ impl KeyTable {
                 None => ints.add((0..rows).map(|at| int_at(columns[0], at)), hasher),
             }),
             KeyStorage::Bytes { table, data, ends } => {
-                let few = Some(columns).filter(|_| ends.len() <= FEW_KEYS && rows > FEW_KEYS);
+                let few = (ends.len() <= FEW_KEYS && rows > FEW_KEYS).then_some(columns);
                 let short = few.and_then(|columns| ShortKeyCache::of(columns, rows));
                 let mut number_of = |at: usize| -> Result<u32> {
                     let start = data.len();

@@ -9,7 +9,7 @@ fn canonical_text_matches_mysql_and_round_trips() {
     let lines: Vec<&str> = FORMS.lines().filter(|line| !line.starts_with('#')).collect();
     assert!(lines.len() > 300);
     let mut wrong = String::new();
-    for pair in lines.chunks_exact(2) {
+    for pair in lines.as_chunks::<2>().0 {
         let (written, due) = (pair[0], pair[1].trim_start());
         let text = |text: &str| match parse_expression(text) {
             Ok(tree) => expression_text(&tree),

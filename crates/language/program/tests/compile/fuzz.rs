@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use ilmenite_parser::{Ddl, LexMode, ProgramDdl, Statement, parse};
 use ilmenite_program::{Op, Program, compile, compile_definition};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::listing::listing;
 

@@ -1,7 +1,7 @@
 use geo::{Coord, Geodesic, InterpolatePoint, LineString, Point, Polygon};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::geometry::Shape;

@@ -13,7 +13,7 @@ use ilmenite_binlog::{
 };
 use ilmenite_types::{Datum, FieldType};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::support::{LOGS, Log, body, decode, sealed, without_checksum};
 

@@ -17,7 +17,7 @@ use ilmenite_store::{KeyRange, Transaction, TxnMode};
 use ilmenite_testkit::by_tier;
 use ilmenite_types::{Datum, FieldType, TypeCode};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio_util::sync::CancellationToken;
 
 use super::Applier;

@@ -6,9 +6,10 @@ use bytes::{Buf, BufMut, Bytes};
 use ilmenite_error::{Error, Result};
 use mysql_common::constants::CapabilityFlags;
 use mysql_common::scramble::{scramble_native, scramble_sha256};
+use rand::rand_core::UnwrapErr;
+use rand::rngs::SysRng;
 use rsa::pkcs8::DecodePublicKey;
-use rsa::rand_core::OsRng;
-use rsa::{Oaep, RsaPublicKey};
+use rsa::{Oaep, PublicKey};
 use sha1::Sha1;
 use tokio::net::TcpStream;
 
@@ -166,13 +167,13 @@ async fn authenticate(
 /// Encrypts the password with the source's public key, which is in PEM format.
 fn encrypt(password: &[u8], nonce: &[u8], key: &[u8]) -> Result<Vec<u8>> {
     let key = String::from_utf8_lossy(key);
-    let key = RsaPublicKey::from_public_key_pem(key.trim_end_matches('\0').trim());
+    let key = PublicKey::from_public_key_pem(key.trim_end_matches('\0').trim());
     let key = key.map_err(|e| failed(format!("its public key is invalid ({e})")))?;
     if nonce.len() != NONCE_BYTES {
         return Err(malformed());
     }
     let pairs = password.iter().chain(&[0]).zip(nonce.iter().cycle());
     let masked: Vec<u8> = pairs.map(|(byte, mask)| byte ^ mask).collect();
-    key.encrypt(&mut OsRng, Oaep::new::<Sha1>(), &masked)
+    key.encrypt(&mut UnwrapErr(SysRng), Oaep::<Sha1>::new(), &masked)
         .map_err(failed)
 }

@@ -116,7 +116,7 @@ impl SubJob {
         match &self.action {
             AlterAction::AddColumn { column, .. } if self.skipped.is_none() && !self.fills_numbers => {
                 let is_auto_increment = column.field_type.flags.has(FieldFlags::AUTO_INCREMENT);
-                Some(&**column).filter(|_| is_auto_increment)
+                is_auto_increment.then_some(&**column)
             }
             _ => None,
         }

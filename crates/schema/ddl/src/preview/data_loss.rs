@@ -58,7 +58,7 @@ pub(super) async fn data_losses(
         view.table(&name.schema.lower, &name.table.lower)
             .map(|table| &**table)
     };
-    let retained = |statement| Some(statement).filter(|_| job.undo_seconds > 0);
+    let retained = |statement| (job.undo_seconds > 0).then_some(statement);
     let all_rows = |table: &TableInfo| format!("all rows of table {}", table.name);
     // Each item has a description of the loss, the table or partitions that hold the rows, and the
     // statement that restores them.

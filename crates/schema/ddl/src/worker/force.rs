@@ -21,7 +21,7 @@ impl Worker {
     /// is dropped at the end of the wait.
     pub(super) async fn kill_blockers(&self, job: &Job, since: Instant, live: &RunningJob) -> Infallible {
         let Some(force) = &job.force else {
-            return std::future::pending().await;
+            std::future::pending::<!>().await
         };
         let remaining = Duration::from_secs(force.after_seconds).saturating_sub(since.elapsed());
         tokio::time::sleep(remaining.max(GRACE)).await;

@@ -15,7 +15,7 @@ use ilmenite_table::RowOutcome;
 use ilmenite_testkit::rounds;
 use ilmenite_types::Datum;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::common::*;
 

@@ -14,7 +14,7 @@ use ilmenite_table::RowOutcome;
 use ilmenite_testkit::by_tier;
 use ilmenite_types::Datum;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::TURN;
 use crate::common::*;

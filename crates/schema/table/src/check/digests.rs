@@ -110,7 +110,7 @@ impl DigestWorkQueue {
         for &id in &self.ids {
             let index = find_index(&self.table, id)?;
             let codec = IndexCodec::new(&self.table, index)?;
-            codecs.push(Some(codec).filter(|_| index.is_global()));
+            codecs.push(index.is_global().then_some(codec));
         }
         let extender = RowExtender::for_indexes(&self.table, &self.ids)?;
         let mut entries = IndexEntries::new(&self.table, &self.ids, extender)?;

@@ -125,7 +125,7 @@ impl MysqlHash {
             return self.add_uca_9(text, ty, key);
         }
         let is_general = collation.name().contains("_general_");
-        let weights = key.chunks_exact(2);
+        let weights = key.as_chunks::<2>().0.iter();
         match charset.name {
             // These sort keys widen MySQL's one-byte weights to two bytes.
             "ascii" | "latin1" => self.add(weights.map(|weight| weight[1])),
@@ -143,7 +143,12 @@ impl MysqlHash {
         if ty.tp == TypeCode::String {
             // MySQL includes the spaces that fill a CHAR to its size in bytes, and so separates equal strings such as
             // 'e' and 'é'. Counting letters instead of bytes gives the same hash for ASCII.
-            let letters = key.chunks_exact(2).take_while(|weight| *weight != [0, 0]).count();
+            let letters = key
+                .as_chunks::<2>()
+                .0
+                .iter()
+                .take_while(|weight| **weight != [0, 0])
+                .count();
             let spaces = (4 * ty.flen.max(0) as usize).saturating_sub(letters);
             let mut padded = text.to_vec();
             padded.resize(text.len() + spaces, b' ');
@@ -151,7 +156,7 @@ impl MysqlHash {
             ty.collation.sort_key(&padded, key);
         }
         self.value ^= 0xcbf2_9ce4_8422_2325;
-        for weight in key.chunks_exact(2) {
+        for weight in key.as_chunks::<2>().0 {
             self.value ^= u64::from(u16::from_be_bytes([weight[0], weight[1]]));
             self.value = self.value.wrapping_mul(0x100_0000_01b3);
         }

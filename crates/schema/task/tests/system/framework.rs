@@ -291,7 +291,7 @@ async fn planning_retries_transient_errors() {
 async fn transient_errors_are_retried_within_bounds_and_shown() {
     let fails = AtomicU32::new(3);
     let world = world(TestTaskKind::new(move |context| {
-        match fails.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1)) {
+        match fails.try_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1)) {
             Ok(_) => Err(TaskError::new(ErrorClass::Transient, "503 slow down")),
             Err(_) => ok(context),
         }

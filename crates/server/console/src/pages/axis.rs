@@ -1,7 +1,7 @@
 //! Computes and renders chart axes. Horizontal positions are percentages, so a chart fills any width without
 //! stretching its labels.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::widgets;
 
@@ -48,7 +48,7 @@ impl TimeAxis {
 
     /// Renders the axis line, ticks and labels at height `y` of an SVG element. The labels are in UTC, and
     /// the script converts them to the browser's time zone.
-    pub(super) fn draw(&self, y: f64) -> Markup {
+    pub(super) fn draw(&self, y: f64) -> Html {
         // The part of `YYYY-MM-DD HH:MM:SS` that a label shows.
         let (from, to): (usize, usize) = match self.step() {
             ..60 => (11, 19),
@@ -73,7 +73,7 @@ impl TimeAxis {
 }
 
 /// Renders the caption of a time axis, which names the time zone.
-pub(super) fn time_caption() -> Markup {
+pub(super) fn time_caption() -> Html {
     html! { p.time-caption { "Time (" (widgets::time_zone()) ")" } }
 }
 

@@ -2,7 +2,7 @@
 
 use axum::extract::Query;
 use axum::response::{IntoResponse, Redirect, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::schema_diff::{DefinitionChange, schema_diff};
@@ -124,7 +124,7 @@ impl Page for Change {
         "Change".into()
     }
 
-    fn body(&self, results: &BatchResults, viewer: &SessionUser) -> Markup {
+    fn body(&self, results: &BatchResults, viewer: &SessionUser) -> Html {
         let databases = results.results.first().and_then(|result| result.as_ref().ok());
         let is_only = self.statement.is_empty() && databases.is_some_and(|all| all.rows().len() == 1);
         html! {
@@ -173,7 +173,7 @@ impl Page for Change {
 }
 
 impl Change {
-    fn run_form(&self, viewer: &SessionUser, label: &str, risks: Risks) -> Markup {
+    fn run_form(&self, viewer: &SessionUser, label: &str, risks: Risks) -> Html {
         widgets::post_form(
             viewer,
             "/change",
@@ -218,7 +218,7 @@ fn plan_text(plan: &ResultSet) -> &str {
     plan.first().and_then(|row| row.get("EXPLAIN")).unwrap_or("[]")
 }
 
-fn plan_table(plan: &ResultSet) -> Markup {
+fn plan_table(plan: &ResultSet) -> Html {
     let text = plan_text(plan);
     let steps: Vec<PreviewRow> = match serde_json::from_str(text) {
         Ok(steps) => steps,

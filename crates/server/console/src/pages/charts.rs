@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ilmenite_base::clock;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::axis::{LABEL_HEIGHT, TimeAxis, ValueAxis, percent, time_caption};
 use super::timeline::{class, legend};
@@ -57,7 +57,7 @@ struct History<'a> {
     baseline_seconds: Option<f64>,
 }
 
-pub(super) fn charts(job: Row<'_>, samples: &ResultSet) -> Markup {
+pub(super) fn charts(job: Row<'_>, samples: &ResultSet) -> Html {
     let start = samples.first().and_then(|first| first.number("BEGAN"));
     let end = samples.rows().next_back().and_then(|last| last.number("ENDED"));
     let Some((start, end)) = start.zip(end) else {
@@ -90,7 +90,7 @@ fn pauses(job: Row<'_>) -> Vec<(f64, f64)> {
 }
 
 impl Chart {
-    fn draw(&self, history: &History<'_>) -> Markup {
+    fn draw(&self, history: &History<'_>) -> Html {
         let values = || {
             history
                 .samples

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::result_set::{ResultSet, Row};
 use crate::widgets;
@@ -13,7 +13,7 @@ const MINUTES: f64 = 30.0;
 /// The minimum opacity, so that a cell with few writes is visible.
 const FAINTEST: f64 = 0.12;
 
-pub(super) fn heat_map(cells: &ResultSet) -> Markup {
+pub(super) fn heat_map(cells: &ResultSet) -> Html {
     let written = |cell: &Row<'_>| cell.number("ROWS_WRITTEN").unwrap_or(0.0);
     let mut ranges: BTreeMap<_, Vec<Row<'_>>> = BTreeMap::new();
     for cell in cells.rows() {

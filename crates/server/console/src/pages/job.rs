@@ -3,7 +3,7 @@
 
 use axum::extract::Path;
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::change::address;
 use super::charts::charts;
@@ -59,7 +59,7 @@ impl Page for Job {
         }
     }
 
-    fn body(&self, results: &BatchResults, viewer: &SessionUser) -> Markup {
+    fn body(&self, results: &BatchResults, viewer: &SessionUser) -> Html {
         let [jobs, blockers, conflicts, subtasks, samples, steps] = &results.results[..] else {
             return html! {};
         };
@@ -127,7 +127,7 @@ fn job_of(results: &BatchResults) -> Option<Row<'_>> {
     results.results.first()?.as_ref().ok()?.first()
 }
 
-fn heading(job: Row<'_>) -> Markup {
+fn heading(job: Row<'_>) -> Html {
     // The steps named `*-lost` rebuild key ranges whose index entries were lost while they were being
     // shuffled between nodes. Show these steps as part of the ingestion phase.
     let phase = match job.text("PHASE") {
@@ -176,7 +176,7 @@ fn heading(job: Row<'_>) -> Markup {
     }
 }
 
-fn facts(job: Row<'_>) -> Markup {
+fn facts(job: Row<'_>) -> Html {
     let text = |column| job.get(column).map(|text| html! { (text) });
     let time = |column| job.get(column).map(widgets::time);
     let bottleneck = job.get("BOTTLENECK").map(|value| match value {
@@ -254,7 +254,7 @@ const QUANTITIES: [Quantity; 8] = [
 ];
 
 /// Renders the job's totals next to their estimates. The row rate is omitted if the charts show it.
-fn work_table(job: Row<'_>, has_charts: bool) -> Markup {
+fn work_table(job: Row<'_>, has_charts: bool) -> Html {
     let known = |column: &str| job.number(column).filter(|number| *number > 0.0);
     let rows: Vec<_> = QUANTITIES
         .into_iter()
@@ -298,7 +298,7 @@ fn work_table(job: Row<'_>, has_charts: bool) -> Markup {
 }
 
 /// Lists the errors that the job retried, each with the time of the first sample that contains it.
-fn error_history(samples: &ResultSet) -> Markup {
+fn error_history(samples: &ResultSet) -> Html {
     let mut errors: Vec<Row<'_>> = samples.rows().collect();
     errors.dedup_by_key(|sample| sample.get("ERROR"));
     errors.retain(|sample| sample.get("ERROR").is_some());
@@ -310,7 +310,7 @@ fn error_history(samples: &ResultSet) -> Markup {
     }
 }
 
-fn blocker_table(id: i64, blockers: &ResultSet, viewer: &SessionUser) -> Markup {
+fn blocker_table(id: i64, blockers: &ResultSet, viewer: &SessionUser) -> Html {
     let table = html! {
         table {
             thead { tr {
@@ -341,7 +341,7 @@ fn blocker_table(id: i64, blockers: &ResultSet, viewer: &SessionUser) -> Markup 
     widgets::scrollable("Blocking transactions", table)
 }
 
-fn conflict_table(conflicts: &ResultSet) -> Markup {
+fn conflict_table(conflicts: &ResultSet) -> Html {
     let table = html! {
         table {
             thead { tr {

@@ -3,7 +3,7 @@
 use axum::extract::Path;
 use axum::response::{Redirect, Response};
 use ilmenite_auth::quote::identifier;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::request::FormPost;
 use crate::result_set::Row;
@@ -19,12 +19,12 @@ pub(super) async fn submit(Path(id): Path<i64>, form: FormPost) -> Result<Redire
 }
 
 /// Renders the buttons that apply in the job's current state.
-pub(super) fn controls(job: Row<'_>, has_super: bool, viewer: &SessionUser) -> Markup {
+pub(super) fn controls(job: Row<'_>, has_super: bool, viewer: &SessionUser) -> Html {
     let (id, state, offer) = (job.text("JOB_ID"), job.text("STATE"), job.text("OFFERS"));
     if job.get("END_TIME").is_some() && offer != "undo" {
         return html! {};
     }
-    let form = |inside: Markup| widgets::post_form(viewer, &format!("/jobs/{id}"), inside);
+    let form = |inside: Html| widgets::post_form(viewer, &format!("/jobs/{id}"), inside);
     let button = |act: &str, label: &str| form(html! { button name="act" value=(act) { (label) } });
     html! {
         div.controls {

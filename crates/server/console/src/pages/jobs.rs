@@ -2,7 +2,7 @@
 
 use axum::extract::Query;
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use crate::page::{Page, RefreshRate, Section};
@@ -56,7 +56,7 @@ impl Page for Jobs {
         }
     }
 
-    fn head(&self, _: &BatchResults) -> Markup {
+    fn head(&self, _: &BatchResults) -> Html {
         html! {
             h1 { "Schema changes" }
             form.filter method="get" role="search" {
@@ -74,7 +74,7 @@ impl Page for Jobs {
         }
     }
 
-    fn body(&self, results: &BatchResults, _: &SessionUser) -> Markup {
+    fn body(&self, results: &BatchResults, _: &SessionUser) -> Html {
         let nothing = match (self.search.trim(), self.kind().0) {
             ("", "all") => {
                 "There are no jobs yet. Run a schema change from a SQL client, or choose New change."
@@ -100,7 +100,7 @@ impl Page for Jobs {
     }
 }
 
-pub(super) fn job_table(jobs: &ResultSet) -> Markup {
+pub(super) fn job_table(jobs: &ResultSet) -> Html {
     html! {
         (widgets::scrollable("Jobs", html! {
             table {
@@ -122,7 +122,7 @@ pub(super) fn job_table(jobs: &ResultSet) -> Markup {
     }
 }
 
-fn row(job: Row<'_>) -> Markup {
+fn row(job: Row<'_>) -> Html {
     let id = job.text("JOB_ID");
     let rows = job.number("ROW_COUNT").filter(|rows| *rows > 0.0);
     html! {

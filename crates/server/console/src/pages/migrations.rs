@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use ilmenite_error::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::page::{Page, RefreshRate, Section};
 use crate::request::PageRequest;
@@ -72,7 +72,7 @@ impl Page for Migrations {
         "Migrations".into()
     }
 
-    fn body(&self, results: &BatchResults, _: &SessionUser) -> Markup {
+    fn body(&self, results: &BatchResults, _: &SessionUser) -> Html {
         let nothing =
             "No migration has been started. Start one with: ilmenite migrate --from URL --follow DATABASE";
         html! {
@@ -96,7 +96,7 @@ impl Page for Migrations {
     }
 }
 
-fn badge(state: &str) -> Markup {
+fn badge(state: &str) -> Html {
     let category = match state {
         "following" | "cut over" | "finished" | "copied" | "equal" => "good",
         "pending" | "skipped" | "cancelling" | "cancelled" | "warning" => "waiting",
@@ -107,7 +107,7 @@ fn badge(state: &str) -> Markup {
 }
 
 /// Renders the job's state. It is green only while the job's replication runs.
-pub(super) fn job_badge(job: Row<'_>) -> Markup {
+pub(super) fn job_badge(job: Row<'_>) -> Html {
     let (state, stream) = (job.text("STATE"), job.text("STREAM"));
     let category = match stream {
         "stopped" | "disconnected" if state != "stopped" => "bad",
@@ -118,7 +118,7 @@ pub(super) fn job_badge(job: Row<'_>) -> Markup {
 }
 
 /// Renders the share of the rows that are done. The total is an estimate, so the bar never looks complete.
-fn rows_bar(row: Row<'_>, of: &str) -> Markup {
+fn rows_bar(row: Row<'_>, of: &str) -> Html {
     let (done, all) = (
         row.number("ROWS_DONE").unwrap_or(0.0),
         row.number("ROWS_ESTIMATED").unwrap_or(0.0),
@@ -126,7 +126,7 @@ fn rows_bar(row: Row<'_>, of: &str) -> Markup {
     widgets::bar((100.0 * done / all.max(1.0)).min(99.0), of)
 }
 
-fn overview(job: Row<'_>) -> Markup {
+fn overview(job: Row<'_>) -> Html {
     let state = job.text("STATE");
     let is_reversed = job.text("DIRECTION") == "reverse";
     let phase = match state {
@@ -208,7 +208,7 @@ fn overview(job: Row<'_>) -> Markup {
     }
 }
 
-fn objects(objects: &ResultSet) -> Markup {
+fn objects(objects: &ResultSet) -> Html {
     let table = html! {
         table {
             thead { tr {
@@ -250,7 +250,7 @@ fn objects(objects: &ResultSet) -> Markup {
     }
 }
 
-fn findings(findings: &ResultSet) -> Markup {
+fn findings(findings: &ResultSet) -> Html {
     html! {
         h2 { "Findings of the first check" }
         (widgets::scrollable("Findings", html! {
@@ -274,7 +274,7 @@ fn findings(findings: &ResultSet) -> Markup {
     }
 }
 
-fn history(jobs: &ResultSet) -> Markup {
+fn history(jobs: &ResultSet) -> Html {
     html! {
         h2 { "All migrations" }
         (widgets::scrollable("All migrations", html! {

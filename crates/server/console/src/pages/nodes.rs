@@ -1,7 +1,7 @@
 //! Renders the cluster's nodes and their health.
 
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::page::{Page, RefreshRate, Section};
 use crate::queries;
@@ -30,7 +30,7 @@ impl Page for Nodes {
         "Nodes".into()
     }
 
-    fn body(&self, results: &BatchResults, _: &SessionUser) -> Markup {
+    fn body(&self, results: &BatchResults, _: &SessionUser) -> Html {
         html! {
             h1 { "Nodes" }
             (widgets::rows_or_message(results.results.first(), "No nodes are live.", |nodes| {
@@ -128,7 +128,7 @@ fn part(node: Row<'_>, bytes: &str, limit_bytes: &str) -> Option<String> {
 
 /// Renders the health table. A column is omitted if no node reports it, such as the cache size when the store
 /// is remote.
-fn health(nodes: &ResultSet) -> Markup {
+fn health(nodes: &ResultSet) -> Html {
     let known = || {
         HEALTH_COLUMNS
             .iter()

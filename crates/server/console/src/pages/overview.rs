@@ -1,7 +1,7 @@
 //! Renders the overview page: the cluster's current load and its active jobs.
 
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::jobs::{SHOWN, job_table};
 use super::replication;
@@ -40,7 +40,7 @@ impl Page for Overview {
         "Overview".into()
     }
 
-    fn body(&self, results: &BatchResults, _: &SessionUser) -> Markup {
+    fn body(&self, results: &BatchResults, _: &SessionUser) -> Html {
         let [nodes, connections, jobs, migrations, replica, standbys, upgrade] = &results.results[..] else {
             return html! {};
         };
@@ -68,7 +68,7 @@ impl Page for Overview {
 }
 
 /// Renders a notice if the row of ADMIN SHOW UPGRADE reports a pending upgrade.
-fn upgrade_notice(status: Row<'_>) -> Markup {
+fn upgrade_notice(status: Row<'_>) -> Html {
     html! {
         @if status.text("STATE") == "pending" {
             p.notice {
@@ -83,7 +83,7 @@ fn upgrade_notice(status: Row<'_>) -> Markup {
     }
 }
 
-fn tile(label: &str, value: Option<String>, note: &str) -> Markup {
+fn tile(label: &str, value: Option<String>, note: &str) -> Html {
     html! {
         div {
             dt { (label) }
@@ -93,7 +93,7 @@ fn tile(label: &str, value: Option<String>, note: &str) -> Markup {
     }
 }
 
-fn load_tiles(nodes: &ResultSet) -> Markup {
+fn load_tiles(nodes: &ResultSet) -> Html {
     let values = |column: &'static str| nodes.rows().filter_map(move |node| node.number(column));
     let rate = values("STATEMENTS_PER_SECOND").reduce(|sum, rate| sum + rate);
     let p99 = values("STATEMENT_P99_SECONDS").reduce(f64::max);
@@ -108,7 +108,7 @@ fn load_tiles(nodes: &ResultSet) -> Markup {
     }
 }
 
-fn connection_tile(connections: &ResultSet, sees_all_users: bool) -> Markup {
+fn connection_tile(connections: &ResultSet, sees_all_users: bool) -> Html {
     let count = |column: &str| {
         let number = connections.first().and_then(|row| row.number(column));
         widgets::count(number.unwrap_or(0.0))
@@ -122,7 +122,7 @@ fn connection_tile(connections: &ResultSet, sees_all_users: bool) -> Markup {
     tile(label, Some(count("CONNECTIONS")), &note)
 }
 
-fn job_tile(jobs: &ResultSet) -> Markup {
+fn job_tile(jobs: &ResultSet) -> Html {
     let is_waiting = |state: &&str| matches!(*state, "queueing" | "blocked" | "paused" | "postponed");
     let waiting = jobs.rows().map(widgets::job_state).filter(is_waiting).count();
     let running = jobs.rows().len() - waiting;

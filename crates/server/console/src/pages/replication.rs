@@ -3,7 +3,7 @@
 
 use axum::response::Response;
 use ilmenite_error::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::migrations::{is_stalled, job_badge, replicating};
 use crate::page::{Page, RefreshRate, Section};
@@ -52,7 +52,7 @@ impl Page for Replication {
         "Replication".into()
     }
 
-    fn body(&self, results: &BatchResults, _: &SessionUser) -> Markup {
+    fn body(&self, results: &BatchResults, _: &SessionUser) -> Html {
         let [migrations, status, files, readers, standbys] = &results.results[..] else {
             return html! {};
         };
@@ -83,12 +83,12 @@ impl Page for Replication {
     }
 }
 
-fn migration_link(job: Row<'_>) -> Markup {
+fn migration_link(job: Row<'_>) -> Html {
     html! { a href="/migrations" { "Migration " (job.text("JOB_ID")) " from " (job.text("SOURCE")) } }
 }
 
 /// Renders a notice for each stalled migration or replica that the account may see.
-pub(super) fn alerts(migrations: &Result<ResultSet>, status: &Result<ResultSet>) -> Markup {
+pub(super) fn alerts(migrations: &Result<ResultSet>, status: &Result<ResultSet>) -> Html {
     let has_job = migrations.as_ref().is_ok_and(|jobs| replicating(jobs).is_some());
     let status = status
         .as_ref()
@@ -118,7 +118,7 @@ fn replica_state(status: Row<'_>) -> (&'static str, &'static str) {
     }
 }
 
-fn replica(status: Row<'_>, is_paused: bool) -> Markup {
+fn replica(status: Row<'_>, is_paused: bool) -> Html {
     let (state, category) = match is_paused {
         true => ("paused by the migration", "waiting"),
         false => replica_state(status),
@@ -170,7 +170,7 @@ fn replica(status: Row<'_>, is_paused: bool) -> Markup {
     }
 }
 
-fn binary_log(files: &ResultSet) -> Markup {
+fn binary_log(files: &ResultSet) -> Html {
     let bound = if files.is_truncated { "over " } else { "" };
     let bytes = files.rows().filter_map(|file| file.number("File_size")).sum();
     let newest = files.rows().next_back().filter(|_| !files.is_truncated);
@@ -189,7 +189,7 @@ fn binary_log(files: &ResultSet) -> Markup {
     html! { dl.facts { (widgets::facts(&facts)) } }
 }
 
-fn connected_replicas(replicas: &ResultSet) -> Markup {
+fn connected_replicas(replicas: &ResultSet) -> Html {
     let table = html! {
         table {
             thead { tr {

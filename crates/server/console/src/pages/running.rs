@@ -1,7 +1,7 @@
 //! Renders the statements that are running on all nodes, and kills them on request.
 
 use axum::response::{Redirect, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::statements::heading;
 use crate::actions;
@@ -31,11 +31,11 @@ impl Page for Running {
         "Running statements".into()
     }
 
-    fn head(&self, _: &BatchResults) -> Markup {
+    fn head(&self, _: &BatchResults) -> Html {
         heading("/statements/running")
     }
 
-    fn body(&self, results: &BatchResults, viewer: &SessionUser) -> Markup {
+    fn body(&self, results: &BatchResults, viewer: &SessionUser) -> Html {
         html! {
             (widgets::rows_or_message(results.results.first(), "No statements are running.", |running| {
                 widgets::scrollable("Running statements", html! {
@@ -72,12 +72,7 @@ impl Page for Running {
 }
 
 /// Renders a button that kills a connection, or only its current statement.
-pub(super) fn kill_button(
-    viewer: &SessionUser,
-    connection: &str,
-    only_statement: bool,
-    back: &str,
-) -> Markup {
+pub(super) fn kill_button(viewer: &SessionUser, connection: &str, only_statement: bool, back: &str) -> Html {
     let (act, label) = match only_statement {
         true => ("statement", "Stop"),
         false => ("connection", "Kill"),

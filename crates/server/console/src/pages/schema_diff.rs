@@ -1,6 +1,6 @@
 //! Renders a line diff of a table's definition before and after a schema change.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 /// The number of unchanged lines shown at each end of a long unchanged run.
@@ -25,7 +25,7 @@ enum Edit {
     Added,
 }
 
-pub(super) fn schema_diff(change: &DefinitionChange) -> Markup {
+pub(super) fn schema_diff(change: &DefinitionChange) -> Html {
     let [before, after] =
         [&change.before, &change.after].map(|text| Vec::from_iter(text.as_deref().unwrap_or("").lines()));
     let lines = diff(&before, &after);
@@ -47,7 +47,7 @@ pub(super) fn schema_diff(change: &DefinitionChange) -> Markup {
     }
 }
 
-fn draw(lines: &[(Edit, &str)]) -> Markup {
+fn draw(lines: &[(Edit, &str)]) -> Html {
     html! {
         @for (edit, line) in lines {
             @match edit {

@@ -2,7 +2,7 @@
 
 use axum::extract::Query;
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use crate::page::{Page, RefreshRate, Section};
@@ -39,7 +39,7 @@ impl Page for Settings {
         "Settings".into()
     }
 
-    fn head(&self, _: &BatchResults) -> Markup {
+    fn head(&self, _: &BatchResults) -> Html {
         html! {
             h1 { "Settings" }
             form.filter method="get" role="search" {
@@ -50,7 +50,7 @@ impl Page for Settings {
         }
     }
 
-    fn body(&self, results: &BatchResults, _: &SessionUser) -> Markup {
+    fn body(&self, results: &BatchResults, _: &SessionUser) -> Html {
         html! {
             @if results.has_process_privilege {
                 h2 { "Node settings" }
@@ -68,7 +68,7 @@ impl Page for Settings {
     }
 }
 
-fn node_settings_table(settings: &ResultSet) -> Markup {
+fn node_settings_table(settings: &ResultSet) -> Html {
     html! {
         p.dim { "Startup flags, and variables that differ between nodes. Bold rows differ between nodes." }
         (widgets::scrollable("Node settings", html! {
@@ -97,7 +97,7 @@ fn node_settings_table(settings: &ResultSet) -> Markup {
 
 /// Renders the global variables. Those with default values are collapsed unless the user searches, because
 /// laying out hundreds of rows would dominate the page's load time.
-fn global_variables(variables: &ResultSet, is_searched: bool) -> Markup {
+fn global_variables(variables: &ResultSet, is_searched: bool) -> Html {
     let (changed, others): (Vec<Row<'_>>, Vec<_>) = variables
         .rows()
         .partition(|variable| variable.text("IS_CHANGED") == "1");
@@ -115,7 +115,7 @@ fn global_variables(variables: &ResultSet, is_searched: bool) -> Markup {
     }
 }
 
-fn variable_table(title: &str, variables: &[Row<'_>], are_changed: bool) -> Markup {
+fn variable_table(title: &str, variables: &[Row<'_>], are_changed: bool) -> Html {
     widgets::scrollable(
         title,
         html! {

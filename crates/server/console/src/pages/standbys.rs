@@ -1,7 +1,7 @@
 //! Renders the standbys that follow the store's shipped log.
 
 use ilmenite_error::Result;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::result_set::{ResultSet, Row};
 use crate::widgets;
@@ -22,7 +22,7 @@ fn state(standby: Row<'_>) -> (&str, &'static str) {
 }
 
 /// Renders a notice for each standby that could not take over promptly.
-pub(super) fn alerts(standbys: &Result<ResultSet>) -> Markup {
+pub(super) fn alerts(standbys: &Result<ResultSet>) -> Html {
     html! {
         @for standby in standbys.iter().flat_map(ResultSet::rows) {
             @if let (state, "bad") = state(standby) {
@@ -32,7 +32,7 @@ pub(super) fn alerts(standbys: &Result<ResultSet>) -> Markup {
     }
 }
 
-pub(super) fn table(standbys: &ResultSet) -> Markup {
+pub(super) fn table(standbys: &ResultSet) -> Html {
     let duration = |standby: Row<'_>, column| {
         standby
             .number(column)

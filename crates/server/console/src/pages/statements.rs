@@ -3,7 +3,7 @@
 
 use axum::extract::Path;
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::change::address;
 use crate::page::{Page, RefreshRate, Section};
@@ -49,7 +49,7 @@ pub(super) async fn recommend(FormPost { request, fields }: FormPost) -> Respons
         .await
 }
 
-pub(super) fn heading(current: &str) -> Markup {
+pub(super) fn heading(current: &str) -> Html {
     html! {
         h1 { "Statements" }
         ul.choices aria-label="Views" {
@@ -83,7 +83,7 @@ impl Page for Statements {
         }
     }
 
-    fn body(&self, results: &BatchResults, viewer: &SessionUser) -> Markup {
+    fn body(&self, results: &BatchResults, viewer: &SessionUser) -> Html {
         let result = results.results.first();
         html! {
             @match self {
@@ -116,7 +116,7 @@ impl Page for Statements {
 }
 
 /// Renders a table of latency totals. `describe` renders the first cell of each row.
-fn totals_table(label: &str, rows: &ResultSet, describe: impl Fn(Row<'_>) -> Markup) -> Markup {
+fn totals_table(label: &str, rows: &ResultSet, describe: impl Fn(Row<'_>) -> Html) -> Html {
     let table = html! {
         table {
             thead { tr {
@@ -145,16 +145,16 @@ fn totals_table(label: &str, rows: &ResultSet, describe: impl Fn(Row<'_>) -> Mar
     widgets::scrollable(label, table)
 }
 
-fn link(digest: &str, text: &str) -> Markup {
+fn link(digest: &str, text: &str) -> Html {
     let text = if text.is_empty() { "(only a comment)" } else { text };
     html! { a href=(format!("/statements/{digest}")) { (widgets::excerpt(text)) } }
 }
 
-fn database(row: Row<'_>) -> Markup {
+fn database(row: Row<'_>) -> Html {
     html! { @if let Some(name) = row.get("SCHEMA_NAME") { span.kind { "(database " (name) ")" } } }
 }
 
-fn digest_table(digests: &ResultSet) -> Markup {
+fn digest_table(digests: &ResultSet) -> Html {
     html! {
         (totals_table("Statement", digests, |row| html! {
             @match row.get("DIGEST") {
@@ -167,7 +167,7 @@ fn digest_table(digests: &ResultSet) -> Markup {
     }
 }
 
-fn plan_table(plans: &ResultSet, viewer: &SessionUser) -> Markup {
+fn plan_table(plans: &ResultSet, viewer: &SessionUser) -> Html {
     html! {
         @if let Some(newest) = plans.first() { pre.statement tabindex="0" { (newest.text("DIGEST_TEXT")) } }
         (totals_table("Plan", plans, |row| html! {
@@ -186,7 +186,7 @@ fn plan_table(plans: &ResultSet, viewer: &SessionUser) -> Markup {
     }
 }
 
-fn index_list(indexes: &ResultSet) -> Markup {
+fn index_list(indexes: &ResultSet) -> Html {
     html! {
         @for index in indexes.rows() {
             @let rows = |column| widgets::count(index.number(column).unwrap_or(0.0));
@@ -200,7 +200,7 @@ fn index_list(indexes: &ResultSet) -> Markup {
     }
 }
 
-fn slow_table(slow: &ResultSet) -> Markup {
+fn slow_table(slow: &ResultSet) -> Html {
     let table = html! {
         table {
             thead { tr {

@@ -7,7 +7,7 @@ use axum::extract::Query;
 use axum::response::Response;
 use ilmenite_auth::quote::identifier;
 use ilmenite_session::FollowedState;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::change::address;
@@ -97,7 +97,7 @@ impl Page for Tables {
         }
     }
 
-    fn body(&self, results: &BatchResults, _: &SessionUser) -> Markup {
+    fn body(&self, results: &BatchResults, _: &SessionUser) -> Html {
         let databases = results.results.first();
         let nothing = match self.search.trim() {
             "" => "This database has no tables.",
@@ -149,7 +149,7 @@ impl Tables {
         usage: Option<&ResultSet>,
         columns: Option<&ResultSet>,
         triggers: Option<&ResultSet>,
-    ) -> Markup {
+    ) -> Html {
         let usage: BTreeMap<_, _> = usage
             .into_iter()
             .flat_map(ResultSet::rows)
@@ -201,7 +201,7 @@ impl Tables {
         }
     }
 
-    fn columns(&self, table: Row<'_>, columns: &ResultSet) -> Markup {
+    fn columns(&self, table: Row<'_>, columns: &ResultSet) -> Html {
         let add = format!("ALTER TABLE {} ADD INDEX (", identifier(&self.table));
         html! {
             div id="columns" {
@@ -213,7 +213,7 @@ impl Tables {
         }
     }
 
-    fn index(&self, table: Row<'_>, index: &Index<'_>, all: &[Index<'_>], usage: Option<&Row<'_>>) -> Markup {
+    fn index(&self, table: Row<'_>, index: &Index<'_>, all: &[Index<'_>], usage: Option<&Row<'_>>) -> Html {
         let usage_number = |column| usage.and_then(|usage| usage.number(column));
         let uses = usage_number("QUERY_TOTAL");
         // The index's usage is known only since the later of two events: a node's restart, which resets its
@@ -239,7 +239,7 @@ impl Tables {
     }
 }
 
-fn trigger(row: Row<'_>, shows_body: bool) -> Markup {
+fn trigger(row: Row<'_>, shows_body: bool) -> Html {
     let moment = format!("{} {}", row.text("ACTION_TIMING"), row.text("EVENT_MANIPULATION"));
     html! {
         div.index { (row.text("TRIGGER_NAME")) " " span.kind { "trigger " (moment.to_lowercase()) } }
@@ -286,7 +286,7 @@ impl Index<'_> {
         uses: Option<f64>,
         observed_seconds: Option<f64>,
         drop_url: &str,
-    ) -> Markup {
+    ) -> Html {
         let observed = observed_seconds.unwrap_or(0.0);
         let finding = match wider {
             Some(wider) => format!("Redundant: {} begins with the same columns.", wider.name),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::axis::{LABEL_HEIGHT, TimeAxis, percent, time_caption};
 use crate::result_set::{ResultSet, Row};
@@ -25,7 +25,7 @@ struct Bar<'a> {
     lane: usize,
 }
 
-pub(super) fn timeline(subtasks: &ResultSet) -> Markup {
+pub(super) fn timeline(subtasks: &ResultSet) -> Html {
     let mut nodes: BTreeMap<&str, Vec<Bar<'_>>> = BTreeMap::new();
     for subtask in subtasks.rows() {
         if let (Some(began), Some(ended)) = (subtask.number("BEGAN"), subtask.number("ENDED")) {
@@ -59,7 +59,7 @@ pub(super) fn timeline(subtasks: &ResultSet) -> Markup {
 }
 
 /// Renders the colour key for the given steps, and for the pause marks if there are any.
-pub(super) fn legend<'a>(steps: impl Iterator<Item = &'a str>, has_pauses: bool) -> Markup {
+pub(super) fn legend<'a>(steps: impl Iterator<Item = &'a str>, has_pauses: bool) -> Html {
     let steps: BTreeSet<(String, &str)> = steps.map(|step| (class(step), step)).collect();
     html! {
         ul.legend aria-hidden="true" {
@@ -69,7 +69,7 @@ pub(super) fn legend<'a>(steps: impl Iterator<Item = &'a str>, has_pauses: bool)
     }
 }
 
-fn band(node: &str, bars: &mut [Bar<'_>], axis: &TimeAxis) -> Markup {
+fn band(node: &str, bars: &mut [Bar<'_>], axis: &TimeAxis) -> Html {
     let height = assign_lanes(bars) as f64 * LANE_HEIGHT;
     let running = bars.iter().filter(|bar| bar.subtask.text("STATE") == "running");
     let finished = bars.iter().filter(|bar| bar.subtask.get("END_TIME").is_some());
@@ -125,7 +125,7 @@ pub(super) fn class(step: &str) -> String {
 }
 
 /// Lists the subtasks that failed or are being retried.
-fn error_table(subtasks: &ResultSet) -> Markup {
+fn error_table(subtasks: &ResultSet) -> Html {
     let failed = subtasks.rows().filter(|subtask| subtask.get("ERROR").is_some());
     html! {
         @if failed.clone().next().is_some() {

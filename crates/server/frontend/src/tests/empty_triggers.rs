@@ -4,7 +4,7 @@
 use ilmenite_session::SessionContext;
 use ilmenite_testkit::{by_tier, seed};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::{ok, rows};
 use crate::testing::{Node, run_with_file};

@@ -3,7 +3,7 @@
 use ilmenite_session::SessionContext;
 use ilmenite_session::auto_analyze::{analyze_next, minute_of_day};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio_util::sync::CancellationToken;
 
 use super::gated_store::{ScanGate, gated_node};

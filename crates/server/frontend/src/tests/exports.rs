@@ -6,7 +6,7 @@ use ilmenite_auth::Grants;
 use ilmenite_session::SessionContext;
 use ilmenite_testkit::by_tier;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use sha2::{Digest, Sha256};
 
 use super::imports::uri;

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use ilmenite_auth::{Grants, PrivilegeSet};
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
-use rand::Rng;
+use rand::RngExt;
 
 use super::imports::{chance, uri, write};
 use super::{fails, ok, rows};

@@ -1,7 +1,7 @@
 //! Tests of the checks that run before an import job is created, and of EXPLAIN for imports.
 
 use ilmenite_session::SessionContext;
-use rand::Rng;
+use rand::RngExt;
 
 use super::imports::{chance, uri, write};
 use super::{fails, ok, rows};

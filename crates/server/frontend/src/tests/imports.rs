@@ -6,7 +6,7 @@ use std::path::Path;
 use ilmenite_session::SessionContext;
 use ilmenite_testkit::by_tier;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::{fails, ok, rows};
 use crate::testing::{Node, run};

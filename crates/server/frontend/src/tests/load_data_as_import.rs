@@ -1,7 +1,7 @@
 //! Tests of LOAD DATA when the server tries to run it as an import.
 
 use ilmenite_session::SessionContext;
-use rand::Rng;
+use rand::RngExt;
 
 use super::imports::{chance, draw_file, write};
 use super::{ok, rows};

@@ -8,7 +8,7 @@ use ilmenite_session::SessionContext;
 use ilmenite_store::GcHold;
 use ilmenite_testkit::by_tier;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::views_and_temporary_tables::keys_left;
 use super::{fails, ok, plan, rows};

@@ -3,7 +3,7 @@
 
 use ilmenite_testkit::by_tier;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::{ok, rows};
 use crate::testing::{Node, run};

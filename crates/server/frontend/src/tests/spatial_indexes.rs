@@ -3,7 +3,7 @@
 use ilmenite_testkit::{rounds, seed};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::{ok, plan, run};
 use crate::testing::Node;

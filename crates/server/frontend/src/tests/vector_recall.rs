@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use ilmenite_session::SessionContext;
 use ilmenite_testkit::by_tier;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::{ok, rows};
 use crate::testing::Node;

@@ -190,7 +190,7 @@ async fn large_update_beside_matching_inserts_fails_early_and_names_the_remedy()
     }
     cluster.set_latency(Latency::Fixed(Duration::from_millis(10)));
     let inserting = tokio::spawn(async move {
-        for id in 1.. {
+        for id in 1..i32::MAX {
             rows(&mut inserter, &format!("INSERT INTO t VALUES (-{id}, NULL)")).await;
             sleep(Duration::from_millis(60)).await;
         }

@@ -6,7 +6,7 @@ use ilmenite_plan::{ColumnBound, Interval, IntervalEndpoint};
 use ilmenite_types::{Collation, DateFlags, Datum, FieldFlags, FieldType, TypeCode};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 const COLLATION: Collation = Collation::UTF8MB4_GENERAL_CI;
 

@@ -219,7 +219,10 @@ impl RowLocks {
 impl DeadlockReport {
     fn text(&self, shows_keys: &dyn Fn(&LockedIndex) -> bool) -> String {
         let detected = jiff::Timestamp::from_millisecond(self.detected_ms as i64).unwrap_or_default();
-        let mut text = format!("{} 0\n", detected.to_zoned(TimeZone::system()).strftime("%F %T"));
+        let mut text = format!(
+            "{} 0\n",
+            detected.to_zoned_datetime(TimeZone::system()).strftime("%F %T")
+        );
         for (number, txn) in (1..).zip(&self.transactions) {
             text += &format!("*** ({number}) TRANSACTION:\n{}\n", txn.description);
             for (title, lock) in [

@@ -8,7 +8,7 @@ use ilmenite_coprocessor::{
 };
 use ilmenite_store::{CoprocessorKind, Error, KeyRange, Result, StoreRef, Timestamp};
 use ilmenite_types::Datum;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 

@@ -6,7 +6,7 @@ use ilmenite_store::KeyRange;
 use ilmenite_types::{Collation, Datum, FieldType, TypeCode};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::store::Pairs;
 

@@ -247,7 +247,7 @@ impl VersionedKeyspace {
             for (counter, less) in [(&slot.entries, removed.entries), (&slot.bytes, removed.bytes)] {
                 let subtract = |count: u64| Some(count.saturating_sub(less));
                 // The update cannot fail, because `subtract` always returns a value.
-                let _ = counter.fetch_update(Ordering::Relaxed, Ordering::Relaxed, subtract);
+                let _ = counter.try_update(Ordering::Relaxed, Ordering::Relaxed, subtract);
             }
         }
     }

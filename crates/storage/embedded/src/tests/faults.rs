@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use rand::distr::Alphanumeric;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::watermark;
@@ -27,7 +27,7 @@ async fn commit_until_killed(path: String) {
     for writer in 0..4 {
         let s = s.clone();
         tasks.push(tokio::spawn(async move {
-            for i in 0u32.. {
+            for i in 0..u32::MAX {
                 let key = format!("{round}/{writer}/{i:06}");
                 let partition = format!("p{}{key}", ['A', 'B', 'C'][i as usize / 20 % 3]);
                 let ts = write(&s, &[(&key, Some("v")), (&partition, Some("v"))]).await;

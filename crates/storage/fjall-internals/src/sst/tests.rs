@@ -6,7 +6,7 @@ use fjall::config::{BlockSizePolicy, CompressionPolicy, PartitioningPolicy, Rest
 use fjall::{Database, KeyspaceCreateOptions, Readable, UserKey, UserValue};
 use lsm_tree::CompressionType;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 

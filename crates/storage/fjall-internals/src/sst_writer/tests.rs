@@ -11,7 +11,7 @@ use lsm_tree::CompressionType;
 use lsm_tree::table::block::decoder::ParsedItem;
 use lsm_tree::table::{Block, DataBlock};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::{BLOCK_BYTES, SstWriter};
 use crate::merges;

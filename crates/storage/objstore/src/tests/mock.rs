@@ -106,7 +106,7 @@ impl MockServer {
             handler(request, log.len() - 1).boxed()
         });
         let accepting = tokio::spawn(async move {
-            for connection in 0.. {
+            for connection in 0..usize::MAX {
                 let (socket, _) = listener.accept().await.unwrap();
                 tokio::spawn(serve(BufReader::new(socket), connection, pause, handler.clone()));
             }

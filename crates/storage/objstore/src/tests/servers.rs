@@ -25,7 +25,7 @@ impl Server {
         let Some(program) = std::env::var_os(variable) else {
             panic!("{variable} must name the server's program; scripts/object-stores installs it");
         };
-        drop(rustls::crypto::ring::default_provider().install_default());
+        ilmenite_tls::install_provider();
         let port = std::net::TcpListener::bind("127.0.0.1:0")
             .unwrap()
             .local_addr()

@@ -14,7 +14,7 @@ use crate::support::*;
 use ilmenite_proto::ilmenitepb::{self, ChaosRequest, chaos_request::Action as Chaos};
 use ilmenite_proto::kvrpcpb::*;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tonic::{Response, Status};
 
 const DIR: &str = "BANK_STORE_DIR";

@@ -89,8 +89,8 @@ impl<'x> Document<'x> {
                     self.nodes[open].span.end = end;
                     (open, depth) = (self.nodes[open].parent, depth - 1);
                 }
-                Event::Text(text) => self.text(open, self.span_of(&text)),
-                Event::CData(text) => self.text(open, self.span_of(&text)),
+                Event::Text(text) => self.text(open, self.span_of(text.as_bytes())),
+                Event::CData(text) => self.text(open, self.span_of(text.as_bytes())),
                 Event::GeneralRef(_) => self.text(open, start..end),
                 Event::Eof if depth > 0 => return Err("unexpected END-OF-INPUT".into()),
                 Event::Eof => {
@@ -139,18 +139,18 @@ impl<'x> Document<'x> {
 
     /// Adds the element whose start tag ends at byte `end`, and its attributes that have a value.
     fn element(&mut self, parent: usize, tag: &BytesStart<'_>, end: usize) -> Result<usize, String> {
-        let name = self.name(tag.name().as_ref())?;
+        let name = self.name(tag.name().as_ref().as_bytes())?;
         let element = self.push(XmlNodeKind::Element, parent, name.clone(), name.start - 1..end);
         for attribute in tag.html_attributes().with_checks(false) {
             let attribute = attribute.map_err(|error| error.to_string())?;
-            let name = self.name(attribute.key.as_ref())?;
+            let name = self.name(attribute.key.as_ref().as_bytes())?;
             if !self.xml[name.end..].trim_ascii_start().starts_with(b"=") {
                 continue;
             }
-            let value = self.span_of(&attribute.value);
+            let value = self.span_of(attribute.value.as_bytes());
             let is_quoted = matches!(self.xml.get(value.end), Some(b'"' | b'\''));
             if !is_quoted {
-                self.name(&attribute.value)?;
+                self.name(attribute.value.as_bytes())?;
             }
             let span = name.start..value.end + usize::from(is_quoted);
             let node = self.push(XmlNodeKind::Attribute, element, name, span);

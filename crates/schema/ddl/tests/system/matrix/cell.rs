@@ -5,7 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use ilmenite_objstore::Op;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 

@@ -13,7 +13,7 @@ use ilmenite_catalog::{Name, TableId, VectorMetric};
 use ilmenite_codec::Handle;
 use ilmenite_store::{Check, CommitOptions, KeyRange, Transaction, TxnMode};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 

@@ -130,7 +130,7 @@ pub(super) fn order_given(
                     if !columns[..at - 1].iter().all(|c| c.whole && single(c.at)) {
                         return (false, false);
                     }
-                    halved = Some(c.at).filter(|_| bounds.len() < at);
+                    halved = (bounds.len() < at).then_some(c.at);
                 }
             }
             _ => return (false, false),

@@ -477,7 +477,7 @@ impl JoinOrderSearch<'_, '_> {
             while left != 0 {
                 if self.least_price(left, set & !left) <= best {
                     let way = self.join(left, set & !left, rows)?;
-                    best = way.iter().fold(best, |best, way| best.min(self.price(way)));
+                    best = way.as_ref().map_or(best, |way| best.min(self.price(way)));
                     self.keep(set, way);
                 }
                 left = (left - 1) & set;

@@ -18,7 +18,7 @@ use ilmenite_store::{
 use ilmenite_testkit::{by_tier, rounds, seed};
 use ilmenite_tikv::{TikvOptions, TikvStore};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
