@@ -53,6 +53,7 @@ async fn batches_equal_one_statement_and_are_undone(conn: &mut Conn) {
         "UPDATE child JOIN t ON child.t = t.id SET n = n + child.t",
         "UPDATE t LEFT JOIN (SELECT v, COUNT(*) c FROM heap GROUP BY v) g ON g.v = t.n SET n = g.c",
         "UPDATE /*+ LEADING(x) INL_JOIN(t) */ (SELECT 5 a UNION SELECT 90) x JOIN t ON t.id = x.a SET n = a",
+        "DELETE FROM t WHERE id IN (SELECT t FROM child WHERE id < 3)",
         "DELETE words FROM heap, words WHERE heap.id = words.id AND heap.v = 1",
         "INSERT INTO log SELECT CONCAT(n, '-', COUNT(*)) FROM t GROUP BY n, id % 9",
         "INSERT INTO t (id, n) SELECT id + 450, n FROM t s ON DUPLICATE KEY UPDATE n = t.n + 100",

@@ -134,6 +134,8 @@ async fn check_reports_what_the_job_does() {
             1,
             "destructive",
         ),
+        (&["CREATE TABLE u (a INT)"], "breaks", 1, "--baseline"),
+        (&["CREATE TABLE x (a INT)"], "breaks", 0, " yes"),
         (&[load], "unchecked", 1, "cannot read a LOCAL file"),
         (&[exchange], "destructive,blocking", 1, "irreversible"),
         (

@@ -242,3 +242,116 @@ async fn rollback_is_not_throttled() {
     job::wait_for(conn, id, 120, "the rollback", |job| job.is_over()).await;
     assert_eq!(number(conn, "SELECT SUM(a) FROM t").await, 0);
 }
+
+const THREE_ROWS: &str = "DROP TABLE IF EXISTS t; CREATE TABLE t (id INT PRIMARY KEY, a INT, b INT); \
+                          INSERT INTO t VALUES (1, 1, 1), (2, 2, 2), (3, 3, 3)";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reused_key_does_not_get_the_values_of_a_moved_row() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    let swap = "UPDATE t SET id = 9 WHERE id = 1; UPDATE t SET id = 1 WHERE id = 2; UPDATE t SET id = 2 WHERE id = 9";
+    let many = format!(
+        "{}; UPDATE t SET id = -id WHERE id > 3 OR id = 1; DELETE FROM t WHERE id < -3",
+        fill("t", 500, "0, 0").replace("WHERE id <=", "WHERE id > 3 AND id <=")
+    );
+    for (writes, listed, values) in [
+        (
+            "UPDATE t SET id = 9 WHERE id = 1; INSERT INTO t VALUES (1, 0, 1); DELETE FROM t WHERE id = 2",
+            &["t 1"][..],
+            "0,3,0",
+        ),
+        (&format!("{swap}; UPDATE t SET b = 7"), &["t 1", "t 2"], "0,0,3"),
+        // The keys of so many rows are not recorded.
+        (
+            &format!("{many}; INSERT INTO t VALUES (1, 0, 100)"),
+            &["t 1"],
+            "0,0,2,3",
+        ),
+    ] {
+        run(conn, THREE_ROWS).await;
+        let (id, outcome) = submit_around(conn, "UPDATE t SET a = 0", writes, FAILURE).await;
+        assert_eq!(conflicts(conn).await, listed, "{writes}: {outcome}");
+        assert_eq!(
+            value(conn, "SELECT GROUP_CONCAT(a ORDER BY id) FROM t").await,
+            values,
+            "{writes}"
+        );
+        control(conn, "PURGE", id).await;
+    }
+    run(conn, THREE_ROWS).await;
+    let before = contents(conn).await;
+    let (_, outcome) = submit_around(conn, &format!("UPDATE t SET a = 0; {swap}"), "DO 0", FAILURE).await;
+    assert_same(&contents(conn).await, &before, &outcome);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleted_row_does_not_return_with_an_invented_value() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    for change in [
+        "ADD cents BIGINT NOT NULL DEFAULT (b * 100)",
+        "ADD number INT NOT NULL AUTO_INCREMENT UNIQUE",
+        "MODIFY at TIMESTAMP NULL",
+    ] {
+        run(
+            conn,
+            &format!("{THREE_ROWS}; ALTER TABLE t ADD at DATETIME DEFAULT '2020-01-01 12:00:00'"),
+        )
+        .await;
+        let before = contents(conn).await;
+        let id = batch(conn, "DELETE FROM t WHERE id = 2").await;
+        run(conn, &format!("SET time_zone = '+05:00'; ALTER TABLE t {change}")).await;
+        let later = job::newest(conn).await.id;
+        let outcome = control(conn, "UNDO", id).await;
+        assert!(outcome.contains("undo that change first"), "{change}: {outcome}");
+        for job in [later, id] {
+            assert_eq!(control(conn, "UNDO", job).await, "successful", "{change}");
+        }
+        assert_same(&contents(conn).await, &before, change);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rollback_keeps_the_writes_to_a_table_that_has_replaced_another() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    for (text, table) in [
+        ("TRUNCATE t", "t"),
+        ("DROP TABLE t; CREATE TABLE t (id INT, a INT, b INT)", "t"),
+        (
+            "CREATE TABLE x LIKE t; INSERT INTO x SELECT * FROM t; RENAME TABLE t TO old, x TO t",
+            "x",
+        ),
+    ] {
+        run(conn, THREE_ROWS).await;
+        let before = contents(conn).await;
+        let (id, outcome) = submit_around(conn, text, "INSERT INTO t VALUES (9, 9, 9)", FAILURE).await;
+        assert_eq!(history(conn).await, ["f.sql incomplete"], "{outcome}");
+        assert_eq!(rows(conn, &format!("SELECT id FROM {table}")).await, [["9"]]);
+        run(conn, &format!("DELETE FROM {table}")).await;
+        assert_eq!(control(conn, "UNDO", id).await, "successful", "{text}");
+        assert_same(&contents(conn).await, &before, text);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn orphan_returns_as_an_orphan_and_a_composite_key_is_named() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(
+        conn,
+        "CREATE TABLE p (id INT PRIMARY KEY); CREATE TABLE t (id INT, k INT, p INT, PRIMARY KEY (id, k), FOREIGN KEY (p) REFERENCES p (id)); \
+         INSERT INTO p VALUES (1); SET foreign_key_checks = 0; INSERT INTO t VALUES (1, 1, 77), (2, 2, 1); SET foreign_key_checks = 1",
+    )
+    .await;
+    submit_around(conn, "UPDATE t SET p = NULL", "DELETE FROM p", FAILURE).await;
+    assert_eq!(
+        rows(conn, "SELECT p FROM t ORDER BY id").await,
+        [["77"], ["NULL"]]
+    );
+    assert_eq!(
+        rows(conn, "SELECT OLD_VALUES FROM information_schema.ddl_conflicts").await,
+        [["id=2, k=2, p=1"]]
+    );
+}

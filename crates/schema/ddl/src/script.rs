@@ -1,7 +1,7 @@
 //! Script jobs, which run SQL statements in a session of the DDL owner: a backfill, a migration file, or the undo of
 //! either.
 //!
-//! 1. The submission stores the text, creates the job's `journal`, and lists a file among the `applied_files`.
+//! 1. The submission stores the text, creates the job's `journal`, and lists a file in the history (`file_listing`).
 //! 2. The driver (`worker::script`) takes the journal over, and lets the SQL layer (`JobHost::run_script`) continue
 //!    from the journal's checkpoint.
 //! 3. Each transaction of that session appends its old and new rows to the journal. Each job that the session submits
@@ -12,6 +12,7 @@
 mod applied_files;
 mod conflicts;
 mod entry;
+mod file_listing;
 mod journal;
 mod reversal;
 mod selection;

@@ -24,7 +24,7 @@
 //!   definition. `handle_maker.rs` computes their handles.
 //! - `retained.rs`: maintains the values that rows retain for an undo. `expired_values.rs`
 //!   ([`ExpiredValueFilter`]) removes them afterwards.
-//! - `row_moves.rs`: counts the transactions that move rows to other keys, for backfills and their undo.
+//! - `row_moves.rs`: records the transactions that move rows to other keys, for backfills and their undo.
 //! - `simulated_dml.rs` ([`DmlSimulator`]): applies an UPDATE or DELETE to scanned rows, for the check of a file.
 //! - `type_change.rs`: validates values against a column's new type while the type is being changed.
 //! - `check.rs`: compares indexes with their table and computes checksums. `digest.rs`, `ranges.rs` and
@@ -129,7 +129,7 @@ pub use ranges::{SizedKeyRange, part_bytes, split_range, split_range_by_size, wh
 pub use referential_actions::{ChildAction, cascade_order, is_char, referenced_columns, without_padding};
 pub use repartition_copier::{RepartitionCopier, ranges_only_in};
 pub use retained::{DefaultFill, evictable_restores, has_row_default, is_only_in_key, lacks_default};
-pub use row_moves::{count_row_moves, fold_row_moves, moves_rows};
+pub use row_moves::{RowMoves, cancel_row_moves, fold_row_moves, moves_rows};
 pub use row_numbers::{NumberColumn, NumberReader};
 pub use scan::{live as live_scan_options, options as scan_options, stored as stored_scan_options};
 pub use simulated_dml::{DmlSimulator, SimpleDml};

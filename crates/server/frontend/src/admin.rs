@@ -130,10 +130,8 @@ pub(crate) async fn run(
         Admin::ForgetFile(name) => Box::pin(forget_file(ctx, name)).await,
         Admin::Split(split) => {
             let (_, table) = find_table(ctx, &split.table)?;
-            crate::regions::split_table(ctx, split, table)
-                .await?
-                .send(sink)
-                .await
+            let regions = crate::regions::split_table(ctx, split, table).await?;
+            regions.send(sink).await
         }
         Admin::ShowStandbys => standbys::show(ctx).await?.send(sink).await,
         Admin::Switchover => standbys::switch_over(ctx).await?.send(sink).await,

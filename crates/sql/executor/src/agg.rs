@@ -312,7 +312,7 @@ fn add_partials(
     row: &[Datum],
     eval: &EvalContext,
 ) -> Result<()> {
-    let partials = row[row.len() - 2 * calls.len()..].chunks_exact(2);
+    let partials = row[row.len() - 2 * calls.len()..].as_chunks::<2>().0;
     for ((state, call), partial) in states.iter_mut().zip(calls).zip(partials) {
         // Only COUNT and AVG come with a count. For SUM, any positive number will do.
         let count = match partial[1] {

@@ -27,6 +27,7 @@ pub(crate) mod insert;
 pub(crate) mod insert_source;
 pub(crate) mod not_null;
 pub(crate) mod returning;
+pub(crate) mod selection;
 pub(crate) mod summary;
 pub(crate) mod target;
 mod unfilled_limit;

@@ -29,7 +29,6 @@ use crate::spill_partitions::PartitionMerger;
 use crate::value_set::SubqueryValueSet;
 use grace_hash::GraceJoinPartitioner;
 use hash::HashJoin;
-pub(crate) use hash::JoinHashTable;
 use index::IndexJoin;
 use merge::MergeJoin;
 

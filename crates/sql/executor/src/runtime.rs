@@ -18,9 +18,10 @@ use ilmenite_plan::{EvalRequirements, Node, SemiJoin, SubqueryPlan, SubqueryResu
 use ilmenite_store::{KeyRange, Scan, ScanOptions, StoreRef, Timestamp, Transaction};
 use ilmenite_types::Datum;
 use parking_lot::Mutex;
+use tokio::sync::OnceCell;
 
 use super::cte::MaterializedRows;
-use super::decorrelation::SubqueryLookup;
+use super::decorrelation::{DecorrelatedSubquery, EmptyAggregateCache, LazyInSubquery, SubqueryLookup};
 use crate::backfill::SharedResults;
 use crate::build::build;
 use crate::env::StatementEnv;
@@ -32,12 +33,11 @@ use crate::spill::SpillWriter;
 use crate::statement::{LONG_BYTES, compute_blocking};
 use crate::statement_locks::StatementLocks;
 use crate::value_set::{SubqueryValueSet, extremes};
-use subquery_results::{CACHED_ROWS, SubqueryResult};
+use subquery_results::{CACHED_ROWS, SubqueryResult, SubqueryResultCache};
 
 pub(crate) use batch_limit::{BATCH_ROWS, BatchLimit, row_bytes};
 pub(crate) use ilmenite_expr::detach;
 pub(crate) use memory_guard::MemoryGuard;
-pub(crate) use subquery_results::SubqueryResults;
 pub use subquery_results::SubqueryRows;
 pub(crate) use widening::Widening;
 
@@ -256,6 +256,30 @@ pub(crate) struct SubqueryRunner<'a> {
     working: Mutex<Vec<(usize, Weak<MaterializedRows>)>>,
 }
 
+/// The results that each of a statement's subqueries retains for later rows.
+struct SubqueryResults {
+    caches: Mutex<Vec<SubqueryResultCache>>,
+    /// The materialized rows of each subquery. A CTE is materialized on first read, and an IN subquery is
+    /// stored here if it was spilled.
+    kept: Vec<OnceCell<MaterializedRows>>,
+    keyed: Vec<(DecorrelatedSubquery, EmptyAggregateCache)>,
+    on_demand: Vec<LazyInSubquery>,
+}
+
+impl SubqueryResults {
+    fn new(count: usize) -> Arc<Self> {
+        fn defaults<T: Default>(count: usize) -> Vec<T> {
+            std::iter::repeat_with(T::default).take(count).collect()
+        }
+        Arc::new(SubqueryResults {
+            caches: Mutex::new(defaults(count)),
+            kept: defaults(count),
+            keyed: defaults(count),
+            on_demand: defaults(count),
+        })
+    }
+}
+
 impl<'a> SubqueryRunner<'a> {
     pub(crate) fn new(plans: &'a [SubqueryPlan], rows: Arc<SubqueryRows>) -> Self {
         SubqueryRunner::with_results(plans, rows, SubqueryResults::new(plans.len()))
@@ -268,9 +292,10 @@ impl<'a> SubqueryRunner<'a> {
         shared: &SharedResults,
     ) -> Self {
         let results = shared
-            .subqueries
-            .get_or_init(|| SubqueryResults::new(plans.len()));
-        SubqueryRunner::with_results(plans, rows, results.clone())
+            .get(plans)
+            .unwrap_or_else(|| SubqueryResults::new(plans.len()));
+        shared.insert(plans, results.clone());
+        SubqueryRunner::with_results(plans, rows, results)
     }
 
     fn with_results(

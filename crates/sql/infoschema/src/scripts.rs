@@ -14,7 +14,7 @@ use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_store::KeyChange;
 use ilmenite_table::{columns_text, handle_text, is_same_value, stored_values};
-use ilmenite_types::Datum;
+use ilmenite_types::{Datum, FieldFlags};
 
 use crate::ddl::datetime;
 use crate::define::maybe_text;
@@ -147,7 +147,13 @@ async fn describe(
     let whole = present.as_deref().map(columns_text);
     let text = |values: Option<Vec<(&ColumnInfo, Datum)>>| {
         let mut values = values?;
-        values.retain(|(column, _)| changed.is_empty() || changed.contains(&column.lineage()));
+        // Such a handle is shown in hexadecimal.
+        let is_key = |column: &ColumnInfo| {
+            recorded.is_common_handle && column.field_type.flags.has(FieldFlags::PRI_KEY)
+        };
+        values.retain(|(column, _)| {
+            changed.is_empty() || changed.contains(&column.lineage()) || is_key(column)
+        });
         Some(columns_text(&values))
     };
     Ok([whole, text(old), text(new), text(present)])

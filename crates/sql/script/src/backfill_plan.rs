@@ -206,7 +206,7 @@ fn with_hints(
     ctx: &SessionContext,
     statement: &sql::Statement,
     table: &TableRef,
-    alias: &str,
+    (alias, further_hints): (&str, &str),
 ) -> Option<sql::Statement> {
     let mut statement = statement.clone();
     let (tables, hints) = match &mut statement {
@@ -229,7 +229,7 @@ fn with_hints(
         scope: None,
         indexes: Vec::from_iter(key),
     }];
-    *hints = vec!["NO_MERGE_JOIN() NO_INDEX_MERGE()".to_owned()];
+    *hints = vec![format!("NO_MERGE_JOIN() NO_INDEX_MERGE(){further_hints}")];
     if is_join {
         hints.push(format!("LEADING(`{alias}`)"));
     }
@@ -355,19 +355,28 @@ impl BackfillPlan {
             // The condition is never true.
             return Ok(Ok(self));
         };
-        let Some(statement) = with_hints(ctx, &self.statement, &self.table, &scan.alias) else {
-            return Ok(Err("its target is a view".into()));
-        };
-        if !planned(ctx, &statement)
-            .await?
-            .input()
-            .is_some_and(is_led_by_target)
-        {
+        let mut led_statement = None;
+        // A subquery that has become a join can lead the plan.
+        for further_hints in ["", " NO_SEMIJOIN()"] {
+            let Some(statement) = with_hints(ctx, &self.statement, &self.table, (&scan.alias, further_hints))
+            else {
+                return Ok(Err("its target is a view".into()));
+            };
+            if planned(ctx, &statement)
+                .await?
+                .input()
+                .is_some_and(is_led_by_target)
+            {
+                led_statement = Some(statement);
+                break;
+            }
+        }
+        let Some(statement) = led_statement else {
             return Ok(Err(format!(
                 "its joins cannot start with {}; write that table first",
                 scan.alias
             )));
-        }
+        };
         let mut reads_others = !whole.subqueries().is_empty();
         visit(rows, &mut |node| {
             reads_others |= matches!(node.kind, NodeKind::Join(_))

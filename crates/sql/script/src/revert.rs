@@ -32,11 +32,11 @@ use ilmenite_session::SessionContext;
 use ilmenite_session::statement::{StatementTables, eval_context};
 use ilmenite_session::txn::Access;
 use ilmenite_store::{Timestamp, Transaction};
-use ilmenite_table::count_row_moves;
+use ilmenite_table::{RowMoves, cancel_row_moves};
 
 use crate::refused;
 use projection::Projection;
-use row_change::{Circumstances, RecordedRow};
+use row_change::{Circumstances, Origin, RecordedRow};
 use row_restorer::{PlannedRow, RowRestorer};
 
 /// The number of attempts after which all rows become conflicts. Each follows a chain of constraints one row further.
@@ -47,8 +47,9 @@ pub(crate) enum Pass {
     /// Reverts the journal's last entry, which must have rows, and the other entries of its transaction.
     Transaction,
     /// Tries the conflicts again. In the last pass, a row that has its old values is no conflict any more. Before it,
-    /// those values may be an application's, which the revert of an earlier change must keep.
-    Conflicts { is_last: bool },
+    /// those values may be an application's, which the revert of an earlier change must keep. `is_retry` is
+    /// whether an earlier rollback or undo has reported them.
+    Conflicts { is_last: bool, is_retry: bool },
 }
 
 /// A part of the journal that is read at one time.
@@ -106,6 +107,7 @@ pub(crate) async fn revert(
                 restorers: BTreeMap::new(),
                 projections: BTreeMap::new(),
                 has_conflicts: false,
+                moving: BTreeMap::new(),
                 bytes: 0,
             };
             let txn = work.transaction()?;
@@ -141,6 +143,8 @@ struct Attempt<'a> {
     projections: BTreeMap<TableVersion, Option<Projection>>,
     /// Whether the journal had conflicts before this transaction.
     has_conflicts: bool,
+    /// The tables whose rows the reverted transaction has moved, each with that transaction's start.
+    moving: BTreeMap<TableId, Timestamp>,
     bytes: usize,
 }
 
@@ -179,6 +183,12 @@ impl Attempt<'_> {
             }
         }
         self.excluded.rows.extend(rejected);
+        // The job's earlier changes must not take its own moves for an application's.
+        for (table, started) in &self.moving {
+            if !self.excluded.is_everything && !self.excluded.moved_rows.contains(table) {
+                cancel_row_moves(txn, self.restorers[table].table(), *started).await?;
+            }
+        }
         Ok(self.excluded.len() == known)
     }
 
@@ -329,17 +339,18 @@ impl Attempt<'_> {
             Some(txn) => txn.lock(keys, Timestamp::MAX, self.wait).await?,
             None => store.batch_get(&keys, store.timestamp().await?).await?,
         };
-        let is_missing =
-            |(row, stored): (&RecordedRow, &Option<Bytes>)| row.change.new.is_some() && stored.is_none();
-        let row_moves = match rows.iter().zip(&stored).any(is_missing) {
-            true => Some(count_row_moves(store, restorer.table()).await?),
-            false => None,
-        };
+        let (moves, mut left_keys) = (RowMoves::read(store, restorer.table()).await?, BTreeMap::new());
         let mut planned = Vec::with_capacity(rows.len());
         for (row, present) in rows.into_iter().zip(stored) {
+            let Origin { row_moves, times, .. } = row.origin;
+            let since = times.map_or(Timestamp::MAX, |(_, recorded)| recorded);
+            let left = left_keys
+                .entry((row_moves, since))
+                .or_insert_with(|| moves.keys_left_since(row_moves?, since));
             let circumstances = Circumstances {
-                may_have_moved: row.origin.row_moves.is_none() || row.origin.row_moves != row_moves,
-                accepts_old_values: self.pass == Pass::Conflicts { is_last: true },
+                has_moved: left.as_ref().map(|keys| keys.contains(&row.key)),
+                is_retry: matches!(self.pass, Pass::Conflicts { is_retry: true, .. }),
+                accepts_old_values: matches!(self.pass, Pass::Conflicts { is_last: true, .. }),
                 exclusion: self.excluded.reason(table, &row),
             };
             planned.push(restorer.plan(row, present, circumstances, &self.eval).await?);
@@ -361,6 +372,12 @@ impl Attempt<'_> {
             return Ok(None);
         };
         let table = projection.table().first_id();
+        if let Some((started, _)) = entry
+            .times
+            .filter(|_| entry.moves_rows && entry.conflict.is_none())
+        {
+            self.moving.insert(table, started);
+        }
         Ok(Some((
             table,
             projection.rows(entry, self.restorers[&table].writer())?,

@@ -16,7 +16,7 @@ use ilmenite_ddl::{Journal, JournalWrite, RowChanges, ScriptState};
 use ilmenite_error::Result;
 use ilmenite_executor::{BackfillBatch, SharedResults};
 use ilmenite_store::{KeyChange, KeyRange, Timestamp, Transaction};
-use ilmenite_table::{count_row_moves, moves_rows};
+use ilmenite_table::{RowMoves, moves_rows};
 use parking_lot::Mutex;
 
 use crate::summary::recorder::DigestedPlan;
@@ -93,8 +93,9 @@ impl JournalRecorder {
             while let Some(mut rows) = txn.next_changes(&mut rest, ts).await? {
                 if header.row_moves.is_none() {
                     header.moves_rows = moves_rows(txn, table)?;
-                    let earlier = count_row_moves(txn.store(), table).await?;
-                    header.row_moves = Some(earlier + u64::from(header.moves_rows));
+                    let earlier = RowMoves::read(txn.store(), table).await?.count();
+                    header.row_moves = Some(earlier.wrapping_add(header.moves_rows.into()));
+                    header.times = Some((txn.start_ts(), ts));
                 }
                 // The search costs a read for each row, so it is made only for the orphans that the job itself may
                 // have left.

@@ -135,7 +135,13 @@ async fn apply_pending(
     progress.activity = "checking the files";
     let report = check(conn, ("apply", &args.check), &pending, &files.skipped).await?;
     args.say(&report.to_text())?;
-    report.verdict()?;
+    let is_first_run = pending.len() == plan.entries.len();
+    report
+        .verdict()
+        .map_err(|error| match is_first_run && report.has_invalid_statements() {
+            true => error + ". If another tool has applied these files, record them with --baseline VERSION",
+            false => error,
+        })?;
     if args.dry_run {
         let entries = pending
             .iter()

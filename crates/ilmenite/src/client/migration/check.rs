@@ -59,13 +59,18 @@ pub(crate) struct CheckArgs {
 /// The outcome of a check.
 pub(crate) struct Report {
     pub json: Value,
+    is_for_apply: bool,
     /// The number of findings of each kind that are not allowed.
     failures: BTreeMap<String, usize>,
 }
 
 impl Report {
     pub(crate) fn to_text(&self) -> String {
-        as_text(&self.json)
+        as_text(&self.json, self.is_for_apply)
+    }
+
+    pub(crate) fn has_invalid_statements(&self) -> bool {
+        self.failures.contains_key("invalid")
     }
 
     /// Fails if the report has a finding that is not allowed.
@@ -77,7 +82,11 @@ impl Report {
         );
         match counts.is_empty() {
             true => Ok(()),
-            false => Err(format!("the check failed; findings: {}", counts.join(", "))),
+            false => Err(format!(
+                "the check failed; findings: {}. Correct the files, or accept a kind of finding with --allow KIND or with \
+                 the comment `-- ilmenite: allow KIND`",
+                counts.join(", ")
+            )),
         }
     }
 }
@@ -127,7 +136,11 @@ pub(crate) async fn check(
     let sections = scripts.iter().flat_map(|script| &script.skipped);
     json["skipped"] = Vec::from_iter(skipped.iter().chain(sections).cloned()).into();
     json["passed"] = failures.is_empty().into();
-    Ok(Report { json, failures })
+    Ok(Report {
+        json,
+        failures,
+        is_for_apply: command == "apply",
+    })
 }
 
 /// Returns the position of a statement's script among those that were sent. The report counts from 1.

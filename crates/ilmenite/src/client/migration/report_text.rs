@@ -27,7 +27,8 @@ pub(super) fn items(value: &Value) -> &[Value] {
 }
 
 /// Formats the report: a table of the statements, the changed definitions, and then the notes and findings.
-pub(super) fn as_text(report: &Value) -> String {
+/// `is_for_apply` is whether a file's job runs the statements, which can undo more than their own jobs.
+pub(super) fn as_text(report: &Value, is_for_apply: bool) -> String {
     let (mut rows, mut details) = (Vec::new(), String::new());
     for skipped in items(&report["skipped"]) {
         details += &format!("skipped {}\n", string(skipped));
@@ -58,7 +59,7 @@ pub(super) fn as_text(report: &Value) -> String {
             details += &format!("{location}: note: {}\n", string(warning));
         }
         kinds.dedup();
-        rows.push(table_row(location, statement, &kinds));
+        rows.push(table_row(location, statement, &kinds, is_for_apply));
     }
     let mut text = grid(
         &["LOCATION", "STATEMENT", "HOW", "ROWS", "TIME", "UNDO", "FINDINGS"],
@@ -97,7 +98,7 @@ fn examples(plan: &[Value], message: &str) -> String {
     })
 }
 
-fn table_row(location: String, statement: &Value, kinds: &[String]) -> Vec<String> {
+fn table_row(location: String, statement: &Value, kinds: &[String], is_for_apply: bool) -> Vec<String> {
     let mut sql = Vec::from_iter(string(&statement["sql"]).split_whitespace()).join(" ");
     if sql.chars().count() > STATEMENT_CHARS {
         sql = sql.chars().take(STATEMENT_CHARS - 3).collect::<String>() + "...";
@@ -105,6 +106,8 @@ fn table_row(location: String, statement: &Value, kinds: &[String]) -> Vec<Strin
     let (plan, first) = (items(&statement["plan"]), &statement["plan"][0]);
     let seconds = plan.iter().find_map(|row| row["estSeconds"].as_f64());
     let undo = plan.iter().find_map(|row| match row["how"].as_str()? {
+        _ if is_for_apply && kinds.iter().any(|kind| kind.starts_with("irreversible")) => Some("no"),
+        "is final" if is_for_apply => Some("yes"),
         "can be undone" => Some("yes"),
         "is final" => Some("no"),
         _ => None,

@@ -20,14 +20,18 @@ pub(super) struct Rollback {
     pub conflicts: BTreeSet<RowId>,
 }
 
-/// `has_moves` is whether the application has changed a primary key of each table. A row that a constraint blocks can
+/// `moved` has the former keys of the rows that the application has moved. A row that a constraint blocks can
 /// stop at any of the file's statements, so `result` supplies its values, on which its relatives depend.
-pub(super) fn roll_back([before, applied, written, result]: [&State; 4], has_moves: [bool; 2]) -> Rollback {
+pub(super) fn roll_back(
+    [before, applied, written, result]: [&State; 4],
+    moved: &BTreeSet<RowId>,
+) -> Rollback {
     let (mut state, mut conflicts) = (written.clone(), BTreeSet::new());
     for id in BTreeSet::from_iter(before.keys().chain(applied.keys())) {
         match (before.get(id), applied.get(id), written.get(id)) {
             (old, new, present) if old == new || (old.is_some() && old == present) => {}
-            (_, Some(_), None) => conflicts.extend(has_moves[id.0].then_some(*id)),
+            (_, Some(_), _) if moved.contains(id) => drop(conflicts.insert(*id)),
+            (_, Some(_), None) => {}
             (Some(old), None, None) => drop(state.insert(*id, *old)),
             (None, new, present) if new == present => drop(state.remove(id)),
             (Some(old), Some(new), Some(present)) => {

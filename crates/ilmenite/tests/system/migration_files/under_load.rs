@@ -7,7 +7,7 @@ use ilmenite_testkit::{assert_time_limit, by_tier, seed};
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Opts};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio_util::sync::CancellationToken;
 
 use crate::support::cluster::{Cluster, lease_arg};

@@ -7,7 +7,7 @@ use ilmenite_testkit::{by_tier, seed};
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::model::{RowId, State, TABLES, roll_back};
 use crate::support::migration_files::{control, submit, submit_until_gate};
@@ -86,9 +86,9 @@ fn file_statement(rng: &mut StdRng, number: i64) -> [String; 2] {
     [format!("{prefix}{statement}"), statement]
 }
 
-/// Makes random writes, of which constraints refuse some. Returns whether each table has a moved row.
-async fn write(conn: &mut Conn, rng: &mut StdRng, applied: &State) -> [bool; 2] {
-    let (ids, mut has_moves) = (Vec::from_iter(applied.keys()), [false; 2]);
+/// Makes random writes, of which constraints refuse some. Returns the former keys of the moved rows.
+async fn write(conn: &mut Conn, rng: &mut StdRng, applied: &State) -> BTreeSet<RowId> {
+    let (ids, mut moved) = (Vec::from_iter(applied.keys()), BTreeSet::new());
     for new in (1000..).take(rng.random_range(0..5)) {
         let (at, id) = *ids[rng.random_range(0..ids.len())];
         let (table, kind) = (TABLES[at], rng.random_range(0..9));
@@ -108,9 +108,9 @@ async fn write(conn: &mut Conn, rng: &mut StdRng, applied: &State) -> [bool; 2] 
             _ => format!("DELETE FROM {table} WHERE id = {id}"),
         };
         let is_done = conn.query_drop(statement).await.is_ok();
-        has_moves[at] |= kind == 4 && is_done && conn.affected_rows() > 0;
+        moved.extend((kind == 4 && is_done && conn.affected_rows() > 0).then_some((at, id)));
     }
-    has_moves
+    moved
 }
 
 async fn conflicts(conn: &mut Conn, job: i64) -> BTreeSet<RowId> {
@@ -130,7 +130,7 @@ async fn check_file(conn: &mut Conn, seed: u64) -> bool {
     let before = state(conn).await;
     let job = submit_until_gate(conn, &name, &text, "SELECT nothing").await;
     let applied = state(conn).await;
-    let has_moves = write(conn, &mut rng, &applied).await;
+    let moved = write(conn, &mut rng, &applied).await;
     let written = state(conn).await;
     run(conn, "DO RELEASE_LOCK('gate')").await;
     let context = format!(
@@ -139,7 +139,7 @@ async fn check_file(conn: &mut Conn, seed: u64) -> bool {
     );
 
     let result = state(conn).await;
-    let expected = roll_back([&before, &applied, &written, &result], has_moves);
+    let expected = roll_back([&before, &applied, &written, &result], &moved);
     assert_eq!(conflicts(conn, job).await, expected.conflicts, "{context}");
     for id in BTreeSet::from_iter(result.keys().chain(expected.state.keys())) {
         if !expected.conflicts.contains(id) {

@@ -293,7 +293,7 @@ mod tests {
         let after = layout.key_of(|at| [&b"1.5"[..], b"it's", b"\0\xff"][at]);
         assert_eq!(
             layout.page(Some(&"'a'".into()), Some(&"'z'".into()), &after),
-            "SELECT `f` * 1e0, `a`, `b` FROM t WHERE `a` >= 'it''s' AND (`a` > 'it''s' OR `a` = 'it''s' AND \
+            "SELECT /* ilmenite migrate */ `f` * 1e0, `a`, `b` FROM t WHERE `a` >= 'it''s' AND (`a` > 'it''s' OR `a` = 'it''s' AND \
              `b` > X'00FF') AND `a` < 'z' ORDER BY `a`, `b` LIMIT 50000"
         );
     }

@@ -7,8 +7,8 @@ use bytes::{Buf, BufMut, Bytes};
 use ilmenite_alter::{DdlError, JobId, Result, StepRole};
 use ilmenite_base::json_codec;
 use ilmenite_catalog::{TableId, TableInfo};
-use ilmenite_store::KeyChange;
 use ilmenite_store::rows::{decode, encode};
+use ilmenite_store::{KeyChange, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::reversal::Reversal;
@@ -33,9 +33,12 @@ pub struct RowChanges {
     /// Whether no earlier entry belongs to the same transaction.
     pub begins_transaction: bool,
     pub checks_foreign_keys: bool,
-    /// The table's `count_row_moves` after the transaction, if it is known.
+    /// The table's `RowMoves::count` after the transaction, if it is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub row_moves: Option<u64>,
+    /// The transaction's start, and a time between its last write and its commit, if they are known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub times: Option<(Timestamp, Timestamp)>,
     /// Whether the transaction has moved rows of the table, so that one key can stand for two different rows.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub moves_rows: bool,
@@ -53,6 +56,7 @@ impl RowChanges {
             begins_transaction: false,
             checks_foreign_keys,
             row_moves: None,
+            times: None,
             moves_rows: false,
             conflict: None,
             rows: Vec::new(),

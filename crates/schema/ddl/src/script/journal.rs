@@ -42,6 +42,8 @@ pub struct JournalHead {
     pub conflicts: u64,
     /// The number of the first entry that was made without `foreign_key_checks`, and so may have left orphans.
     pub first_unchecked: Option<u64>,
+    /// Whether a step has dropped, truncated or renamed a table, so that a new table may have taken its place.
+    pub has_removed_tables: bool,
 }
 
 impl JournalHead {
@@ -100,6 +102,11 @@ pub struct SkippedRow {
     pub handle: String,
     pub key: Vec<u8>,
 }
+
+#[derive(Serialize, Deserialize)]
+struct SkippedRows(Vec<SkippedRow>);
+
+json_codec!(SkippedRows);
 
 pub(super) fn body_key(job: JobId, kind: u8, numbers: &[u64]) -> Bytes {
     let mut key = [&prefixed_key(BODY_PREFIX, job)[..], &[kind]].concat();
@@ -245,6 +252,12 @@ impl Journal {
 
     pub async fn entry(&self, number: u64) -> Result<JournalEntry> {
         read_entry(&self.store, self.run.journal, number).await
+    }
+
+    /// Returns the rows that release 0.3 had left alone before this release continued its rollback or undo.
+    pub(crate) async fn skipped_rows(&self) -> Result<Vec<SkippedRow>> {
+        let stored = rows::read::<SkippedRows>(&self.store, body_key(self.run.journal, b's', &[])).await?;
+        Ok(stored.map_or(Vec::new(), |stored| stored.value.0))
     }
 
     pub async fn definition(&self, version: TableVersion) -> Result<TableInfo> {

@@ -18,6 +18,21 @@ pub enum Reversal {
 }
 
 impl Reversal {
+    /// Returns whether this reversal of `statement` gives a name back to its former table.
+    pub(crate) fn brings_back_table(&self, statement: &DdlStatement) -> bool {
+        use DdlStatement as S;
+        match (statement, self) {
+            (S::RenameTables { .. }, _) => true,
+            (S::AlterTable { actions, .. }, _) => actions
+                .iter()
+                .any(|action| matches!(action, AlterAction::RenameTable(_))),
+            (_, Reversal::Statements(statements)) => statements
+                .iter()
+                .any(|it| matches!(it, S::RecoverTable { .. } | S::RecoverDatabase { .. })),
+            _ => false,
+        }
+    }
+
     /// Returns the reversal of job `id`, which runs `statement` on the schema `view`. `retains` is whether the job
     /// retains the tables that it drops.
     pub fn new(view: &SchemaView, statement: &DdlStatement, id: JobId, retains: bool) -> Reversal {

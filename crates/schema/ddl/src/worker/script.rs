@@ -131,6 +131,7 @@ impl Worker {
                 write.head.reversing_job = Some(job.id);
             } else {
                 let reversal = Reversal::new(&view, &job.statement, job.id, job.undo_seconds > 0);
+                write.head.has_removed_tables |= reversal.brings_back_table(&job.statement);
                 write.head.note_checks(request.settings.foreign_key_checks);
                 write.push_job(JobStep {
                     job: job.id,
@@ -226,6 +227,7 @@ impl Worker {
                 next.jump(StageJump::Finish(JobState::Done));
             }
         }
+        next.skipped_rows = journal.skipped_rows().await?;
         next.adopt_results(head, reverts);
         Ok(StepAction::JobOnly)
     }
@@ -316,8 +318,9 @@ impl Worker {
             // Only a cluster with an SQL layer has script jobs.
             return Ok(());
         }
-        self.expire(&journal_heads(&self.store).await?).await?;
-        Ok(ilmenite_table::fold_row_moves(&self.catalog).await?)
+        let journals = journal_heads(&self.store).await?;
+        self.expire(&journals).await?;
+        Ok(ilmenite_table::fold_row_moves(&self.catalog, !journals.is_empty()).await?)
     }
 
     /// Deletes the journal of a job whose undo window has been ended. A file that was only partly reverted may then
@@ -360,6 +363,9 @@ impl Job {
                 message,
             })
         };
+        if !self.skipped_rows.is_empty() {
+            warn("Release 0.3 has left rows as they are; information_schema.ddl_conflicts lists them".into());
+        }
         for line in head.state.lasting_lines.iter().filter(|_| has_reverted) {
             warn(format!(
                 "The statement in line {line} cannot be undone, and remains in effect"

@@ -33,7 +33,7 @@ impl TableWriter {
         entries: &'e [BatchEntry],
         pairs: &'e [MultiValuedEntryPair],
     ) -> impl Iterator<Item = (&'e IndexWriter, &'e BatchEntry, &'e BatchEntry)> {
-        let single = self.indexes.iter().zip(entries[2..].chunks_exact(2));
+        let single = self.indexes.iter().zip(entries[2..].as_chunks::<2>().0);
         let multi_valued = pairs
             .iter()
             .map(|pair| (&self.indexes[pair.index], &pair.old, &pair.new));
@@ -136,7 +136,7 @@ impl RowChangeWriter<'_> {
         if old_record.present && !self.encoded.same_key(old_record, new_record) {
             txn.delete(self.encoded.key_bytes(old_record), commit_check(txn, false))?;
             if new_record.present {
-                note_moved_row(txn, &self.writer.table)?;
+                note_moved_row(txn, &self.writer.table, &self.encoded.key_bytes(old_record))?;
             }
         }
         if new_record.present {

@@ -10,9 +10,10 @@ use ilmenite_store::{Timestamp, TxnMode};
 use ilmenite_table::take_snapshot;
 
 use super::{AttemptContext, AttemptResult};
-use crate::backfill::{BatchInput, select};
+use crate::backfill::BatchInput;
 use crate::dml::context::DmlContext;
 use crate::dml::returning::ReturnedRows;
+use crate::dml::selection::select;
 use crate::dml::visibility::{observes_writes, scans_of};
 use crate::dml::write_context::WriteContext;
 use crate::dml::{delete, insert_source, update};

@@ -8,7 +8,9 @@ use ilmenite_error::Result;
 use ilmenite_plan::{Node, NodeKind, SubqueryPlan, TargetTable};
 
 use super::context::DmlContext;
+use super::selection::SelectedRows;
 use super::visibility::{is_affected, is_filter_with_effect, rereads_table, scans_in};
+use crate::backfill::BatchInput;
 use crate::basic_operators::{Filter, LimitExecutor};
 use crate::build::build;
 use crate::env::StatementEnv;
@@ -85,12 +87,12 @@ impl<'a> Input<'a> {
 
     /// Returns the rows of an INSERT's query, or those that a backfill has selected from it.
     pub(super) fn of_insert(cx: &DmlContext<'a>, rows: &'a Node, mode: InputMode) -> Result<Self> {
-        match cx.env().batch.and_then(|batch| batch.rows_to_insert()) {
-            Some(executor) => Ok(Input {
-                executor,
+        match cx.env().batch.map(|batch| &batch.input) {
+            Some(BatchInput::Selected(items)) => Ok(Input {
+                executor: Box::new(SelectedRows(items)),
                 committed: None,
             }),
-            None => Input::new(cx, rows, mode),
+            _ => Input::new(cx, rows, mode),
         }
     }
 

@@ -54,7 +54,7 @@ impl<'p> JoinKeyEncoder<'p> {
 
 /// The hash table of the right side or of one of its partitions. In a nested-loop join, all rows have the
 /// same empty key.
-pub(crate) struct JoinHashTable {
+pub(super) struct JoinHashTable {
     rows: Vec<Row>,
     of_key: AHashMap<Vec<u8>, Vec<u32>>,
     memory: MemoryGuard,
@@ -195,14 +195,13 @@ impl<'p> HashJoin<'p> {
         else {
             return self.read_right(rt).await;
         };
-        let (shared, address) = (batch.shared.lock().clone(), std::ptr::from_ref(self.join).addr());
-        let known = shared.joins.lock().get(&address).cloned();
-        let side = match known {
+        let shared = batch.shared.lock().clone();
+        let side = match shared.get(self.join) {
             Some(table) => HashBuildSide::Kept(table),
             None => self.read_right(rt).await?,
         };
         if let HashBuildSide::Kept(table) = &side {
-            shared.joins.lock().insert(address, table.clone());
+            shared.insert(self.join, table.clone());
         }
         Ok(side)
     }

@@ -8,11 +8,8 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::{DeferredWarnings, EvalContext, Subqueries, SubqueryId};
 use ilmenite_types::Datum;
 use parking_lot::Mutex;
-use tokio::sync::OnceCell;
 
 use super::memory_guard::MemoryGuard;
-use crate::cte::MaterializedRows;
-use crate::decorrelation::{DecorrelatedSubquery, EmptyAggregateCache, LazyInSubquery};
 use crate::result::Row;
 use crate::statement::StatementContext;
 use crate::value_set::SubqueryValueSet;
@@ -24,30 +21,6 @@ pub struct SubqueryRows {
     /// The last subquery whose result an expression requested before the subquery had run. The evaluator runs
     /// that subquery and restarts the expression.
     missed: Mutex<Option<SubqueryId>>,
-}
-
-/// The results that each of a statement's subqueries retains for later rows.
-pub(crate) struct SubqueryResults {
-    pub(super) caches: Mutex<Vec<SubqueryResultCache>>,
-    /// The materialized rows of each subquery. A CTE is materialized on first read, and an IN subquery is
-    /// stored here if it was spilled.
-    pub(super) kept: Vec<OnceCell<MaterializedRows>>,
-    pub(super) keyed: Vec<(DecorrelatedSubquery, EmptyAggregateCache)>,
-    pub(super) on_demand: Vec<LazyInSubquery>,
-}
-
-impl SubqueryResults {
-    pub(super) fn new(count: usize) -> Arc<Self> {
-        fn defaults<T: Default>(count: usize) -> Vec<T> {
-            std::iter::repeat_with(T::default).take(count).collect()
-        }
-        Arc::new(SubqueryResults {
-            caches: Mutex::new(defaults(count)),
-            kept: defaults(count),
-            keyed: defaults(count),
-            on_demand: defaults(count),
-        })
-    }
 }
 
 /// The result of one execution of a subquery.

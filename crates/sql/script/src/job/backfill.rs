@@ -12,7 +12,7 @@ use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{BackfillBatch, BatchInput, PinnedTables};
 use ilmenite_parser::{ParsedStatement, Statement, sql};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, Timestamp};
-use ilmenite_table::{ByteRateLimiter, count_row_moves};
+use ilmenite_table::{ByteRateLimiter, RowMoves};
 use ilmenite_types::FieldType;
 use serde::{Deserialize, Serialize};
 
@@ -29,7 +29,7 @@ pub(super) struct BackfillCursor {
     /// The partitions that the table has had since the start.
     #[serde(default)]
     partitions: Vec<TableId>,
-    /// The table's `count_row_moves` at the start.
+    /// The table's `RowMoves::count` at the start.
     #[serde(default)]
     row_moves: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -79,8 +79,8 @@ impl BackfillCursor {
 
 /// Some consecutive rows.
 #[derive(Default)]
-struct ScannedRows {
-    count: usize,
+pub(super) struct ScannedRows {
+    pub count: usize,
     bytes: usize,
     /// The key that follows the last row.
     end: Vec<u8>,
@@ -154,7 +154,11 @@ impl Runner {
         let mut cursor = BackfillCursor {
             layout: (plan.table.id, plan.table.physical_ids().max()),
             partitions: plan.table.physical_ids().collect(),
-            row_moves: Some(count_row_moves(&self.session.engine.store, &plan.table).await?),
+            row_moves: Some(
+                RowMoves::read(&self.session.engine.store, &plan.table)
+                    .await?
+                    .count(),
+            ),
             selection: None,
             rest: KeyRange::default(),
             partition_end: Bytes::new(),
@@ -271,7 +275,7 @@ impl Runner {
         Ok(true)
     }
 
-    async fn scan(&self, range: KeyRange, limit: usize, reverse: bool) -> Result<ScannedRows> {
+    pub(super) async fn scan(&self, range: KeyRange, limit: usize, reverse: bool) -> Result<ScannedRows> {
         let options = ScanOptions {
             reverse,
             limit,
@@ -355,7 +359,11 @@ impl Runner {
         let Some(at_start) = cursor.row_moves.filter(|_| plan.kind != BackfillKind::Insert) else {
             return Ok(());
         };
-        if count_row_moves(&self.session.engine.store, &plan.table).await? == at_start {
+        if RowMoves::read(&self.session.engine.store, &plan.table)
+            .await?
+            .count()
+            == at_start
+        {
             return Ok(());
         }
         Err(cannot_continue(format_args!(

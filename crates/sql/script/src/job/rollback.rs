@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use ilmenite_alter::{AlterAction, DdlStatement, JobId};
 use ilmenite_base::ErrorClass;
+use ilmenite_codec::key::record_range;
 use ilmenite_ddl::{Job, JobState, JobStep, JobType, JournalEntry, JournalHead};
 use ilmenite_error::{Error, Result, code};
+use ilmenite_store::KeyRange;
 use ilmenite_table::ByteRateLimiter;
 
 use super::{Runner, failpoint, is_lock_conflict};
@@ -56,6 +58,7 @@ impl Runner {
         }
         // The conflicts must have the present keys of their rows, which a schema change can alter.
         let (mut head, mut has_old_keys) = (journal.open().await?.head, true);
+        let is_retry = head.entries == entries && self.task.job.undoes().is_some();
         while head.entries > entries {
             failpoint("script::revert::before")?;
             self.session.begin_internal_statement(REVERTING)?;
@@ -69,7 +72,10 @@ impl Runner {
                 continue;
             }
             let pass = match std::mem::take(&mut has_old_keys) && head.conflicts > 0 {
-                true => Pass::Conflicts { is_last: false },
+                true => Pass::Conflicts {
+                    is_last: false,
+                    is_retry: false,
+                },
                 false => Pass::Transaction,
             };
             head = self.revert_rows(pass, &limiter).await?;
@@ -77,7 +83,13 @@ impl Runner {
         if head.conflicts > 0 {
             self.session.begin_internal_statement(REVERTING)?;
             head = self
-                .revert_rows(Pass::Conflicts { is_last: true }, &limiter)
+                .revert_rows(
+                    Pass::Conflicts {
+                        is_last: true,
+                        is_retry,
+                    },
+                    &limiter,
+                )
                 .await?;
         }
         Ok(head)
@@ -149,6 +161,9 @@ impl Runner {
             match self.obstacle(&request.statement, &job) {
                 Some(reason) => warning = Some(reason),
                 None => {
+                    if head.has_removed_tables {
+                        self.check_no_rows_lost(&request.statement, &job).await?;
+                    }
                     // The file's own orphans remain until its earlier statements have been reverted.
                     if head.first_unchecked.is_some() && adds_foreign_key(&request.statement) {
                         request.settings.foreign_key_checks = false;
@@ -167,6 +182,37 @@ impl Runner {
             write.pop(txn)
         };
         Ok(self.task.journal.commit(&engine.catalog, pop).await?)
+    }
+
+    /// Fails if a statement of the reversal of `job` would drop an application's rows. The file's own have been reverted.
+    async fn check_no_rows_lost(&self, statement: &DdlStatement, job: &Job) -> Result<()> {
+        let was_empty = matches!(
+            job.statement,
+            DdlStatement::CreateTable(_)
+                | DdlStatement::CreateTableLike { .. }
+                | DdlStatement::TruncateTable { .. }
+        );
+        let (DdlStatement::DropTables { tables, .. }, true) = (statement, was_empty) else {
+            return Ok(());
+        };
+        let (view, name) = (self.session.engine.catalog.view(), &tables[0]);
+        let table = view.table(&name.schema.lower, &name.table.lower);
+        for (start, end) in Vec::from_iter(
+            table
+                .iter()
+                .flat_map(|table| table.physical_ids())
+                .map(record_range),
+        ) {
+            if self.scan(KeyRange::new(start, end), 1, false).await?.count > 0 {
+                return Err(refused(format!(
+                    "it would drop the rows that have been written to {name} since job {} ({}); copy those that you need, \
+                     and delete all of them from that table",
+                    job.id,
+                    job.kind.as_str()
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Returns a warning if a statement of the reversal of `job` would drop something that the file has not created.
@@ -221,7 +267,7 @@ impl Runner {
         for table in job.retained_tables.iter().filter(|_| failure.is_none()) {
             if engine.ddl.retains_rows(*table).await? {
                 let message = format!(
-                    "Table '{}' is dropped with rows that were written meanwhile; FLASHBACK TABLE with BY JOB {} recovers them",
+                    "The file's table '{}' is dropped, but still had rows; FLASHBACK TABLE with BY JOB {} recovers them",
                     job.table_name, job.id
                 );
                 warnings.push((code::data_truncated, message));

@@ -13,7 +13,7 @@ use ilmenite_table::{
     HandleMaker, Partitioner, TableWriter, convert_to_column, handle_layout, is_same_value, missing_value,
     row_column,
 };
-use ilmenite_types::{Datum, FieldType};
+use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use super::row_change::{Change, Origin, RecordedRow};
 use crate::refused;
@@ -24,6 +24,8 @@ enum Source {
     Recorded(usize, Option<FieldType>),
     /// The value of a column that was added later, or NULL for a generated one.
     Constant(Datum),
+    /// A column that was added later, and that a rewrite of the table may have computed for each row.
+    Unknown,
 }
 
 pub(super) struct Projection {
@@ -70,6 +72,7 @@ impl Projection {
                         at,
                         (!has_same_type(stored[at], column)).then(|| stored[at].field_type.clone()),
                     ),
+                    None if table.rows_since != recorded.rows_since => Source::Unknown,
                     None => Source::Constant(missing_value(column)?),
                 },
             )
@@ -87,7 +90,12 @@ impl Projection {
         let has_same_handles = match (table.has_clustered_key(), recorded.has_clustered_key()) {
             (true, _) => table.id == recorded.id && recorded.has_clustered_key(),
             (false, false) if table.has_common_row_ids() == recorded.has_common_row_ids() => true,
-            (false, _) => return Err(changed_since(table, "it has lost its primary key")),
+            (false, _) => {
+                return Err(changed_since(
+                    table,
+                    "its primary key has been changed or dropped",
+                ));
+            }
         };
         let columns = stored
             .iter()
@@ -125,6 +133,7 @@ impl Projection {
                 row_moves: entry
                     .row_moves
                     .filter(|_| self.table.id != entry.table.0 || key == row.key),
+                times: entry.times,
                 moves_rows: entry.moves_rows,
             };
             rows.push(RecordedRow {
@@ -157,6 +166,22 @@ impl Projection {
             let value = |(column, source): (&ColumnInfo, &Source)| {
                 let (at, value) = match source {
                     Source::Constant(value) => return Ok(value.clone()),
+                    Source::Unknown if is_old && !is_update => {
+                        let what = format_args!(
+                            "column {} has been added, and the deleted rows have no value for it",
+                            column.name
+                        );
+                        return Err(changed_since(&self.table, what));
+                    }
+                    Source::Unknown => return Ok(missing_value(column)?),
+                    // The conversion has used a time zone that is not known any more.
+                    Source::Recorded(at, Some(from))
+                        if !row[*at].is_null()
+                            && (from.tp == TypeCode::Timestamp)
+                                != (column.field_type.tp == TypeCode::Timestamp) =>
+                    {
+                        (*at, None)
+                    }
                     Source::Recorded(at, Some(from)) if !row[*at].is_null() => {
                         (*at, convert_to_column(&row[*at], from, column))
                     }
@@ -170,7 +195,7 @@ impl Projection {
                 };
                 match value {
                     _ if !is_old || !is_changed(at) => Ok(value.unwrap_or(Datum::Null)),
-                    None => unfit("a type that an old value does not fit"),
+                    None => unfit("a type to which an old value cannot be converted exactly"),
                     Some(Datum::Null) if column.field_type.is_not_null() => unfit("become NOT NULL"),
                     Some(value) => Ok(value),
                 }

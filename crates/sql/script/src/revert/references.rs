@@ -43,9 +43,9 @@ fn changed_keys<'r>(
     rows: &'r [PlannedRow],
     columns: &[usize],
     is_gained: bool,
-) -> (Vec<&'r Bytes>, Vec<Vec<Datum>>) {
+) -> (Vec<&'r PlannedRow>, Vec<Vec<Datum>>) {
     rows.iter()
-        .filter_map(|row| Some((&row.key, changed_key(row, columns, is_gained)?)))
+        .filter_map(|row| Some((row, changed_key(row, columns, is_gained)?)))
         .unzip()
 }
 
@@ -76,11 +76,23 @@ pub(super) async fn check(
         let (children, values) = changed_keys(rows, &own_columns(table, key), true);
         if !values.is_empty() {
             let found = writer.find_parents(txn, key.id, &values, options).await?;
-            let orphans = children
+            let view = ctx.engine.catalog.view();
+            let parent = view.table(&key.ref_schema.lower, &key.ref_table.lower);
+            for ((child, values), _) in children
                 .into_iter()
+                .zip(&values)
                 .zip(found)
-                .filter(|(_, has_parent)| !has_parent);
-            rejected.extend(orphans.map(|(child, _)| (child.clone(), ConflictReason::NoParent)));
+                .filter(|(_, has_parent)| !has_parent)
+            {
+                // A row that was an orphan before the job returns as one. A changed parent may have other keys now.
+                let recorded = child.origin.times.map(|(_, recorded)| recorded);
+                let was_orphan =
+                    match recorded.filter(|ts| parent.is_some_and(|parent| parent.update_ts < ts.0)) {
+                        Some(ts) => writer.lacked_parent(txn.store(), key.id, values, ts).await?,
+                        None => false,
+                    };
+                rejected.extend((!was_orphan).then(|| (child.key.clone(), ConflictReason::NoParent)));
+            }
         }
     }
     for (at, key) in table.foreign_keys.referred_by.iter().enumerate() {
@@ -113,7 +125,7 @@ pub(super) async fn check(
                 .into_iter()
                 .zip(found)
                 .filter(|(_, has_parent)| !has_parent);
-            rejected.extend(lost.map(|(parent, _)| (parent.clone(), ConflictReason::Referenced)));
+            rejected.extend(lost.map(|(parent, _)| (parent.key.clone(), ConflictReason::Referenced)));
         }
     }
     Ok(())

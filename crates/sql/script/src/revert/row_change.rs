@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use ilmenite_catalog::{ColumnInfo, TableInfo};
 use ilmenite_ddl::ConflictReason;
+use ilmenite_store::Timestamp;
 use ilmenite_table::is_same_value;
 use ilmenite_types::{Datum, FieldFlags};
 
@@ -28,13 +29,16 @@ pub(super) struct RecordedRow {
 pub(super) struct Origin {
     pub checks_foreign_keys: bool,
     pub row_moves: Option<u64>,
+    pub times: Option<(Timestamp, Timestamp)>,
     pub moves_rows: bool,
 }
 
 #[derive(Clone, Copy)]
 pub(super) struct Circumstances {
-    /// Whether a missing row may exist under another key.
-    pub may_have_moved: bool,
+    /// Whether a row has moved away from the key since the job wrote it, if that is known.
+    pub has_moved: Option<bool>,
+    /// Whether the user has seen the conflict, and may have moved the row back.
+    pub is_retry: bool,
     /// Whether values that equal the old ones count as restored.
     pub accepts_old_values: bool,
     /// The reason why the row must not be written.
@@ -113,7 +117,7 @@ impl RecordedRow {
             (None, None, _) => Verdict::default(),
             (Some(_), _, _) if circumstances.accepts_old_values && is(old) => Verdict::default(),
             (Some(old), Some(new), None) if are_equal(table, old, new) => Verdict::default(),
-            (_, Some(_), None) if circumstances.may_have_moved => conflict(ConflictReason::Moved),
+            (_, Some(_), None) if circumstances.has_moved != Some(false) => conflict(ConflictReason::Moved),
             (_, Some(_), None) if is_whole => conflict(ConflictReason::Overwritten),
             (_, Some(_), None) => Verdict::default(),
             (Some(_), None, Some(_)) => conflict(ConflictReason::KeyTaken),
@@ -126,7 +130,16 @@ impl RecordedRow {
                 conflict: None,
             },
         };
+        let is_another_row = match circumstances.has_moved {
+            _ if new.is_none() => false,
+            Some(true) if !circumstances.is_retry => true,
+            Some(false) => false,
+            _ => !is(new),
+        };
         match circumstances.exclusion {
+            _ if is_another_row && (verdict.restored.is_some() || verdict.conflict.is_some()) => {
+                conflict(ConflictReason::Moved)
+            }
             Some(reason) if verdict.restored.is_some() => conflict(reason),
             _ => verdict,
         }

@@ -178,6 +178,7 @@ impl RowRestorer {
         };
         Ok(Some(RowChanges {
             row_moves: row.origin.row_moves,
+            times: row.origin.times,
             moves_rows: row.origin.moves_rows,
             conflict: Some(*reason),
             rows: vec![KeyChange {
