@@ -24,6 +24,7 @@ mod error;
 mod field_type;
 mod fixed_binary;
 pub mod json;
+mod letter_case;
 pub mod rounding;
 mod shortest_digits;
 mod text;
@@ -40,6 +41,7 @@ pub use error::{Error, Result};
 pub use field_type::{FieldFlags, FieldType, TypeCode};
 pub use fixed_binary::{FixedBinary, FixedBinaryType, parse_ipv4};
 pub use json::{ArrayIndex, Json, JsonKind, JsonPath, JsonRef, JsonTree, PathLeg};
+pub use letter_case::{lower_case, upper_case};
 pub use text::{format_double, format_double_within, format_float};
 pub use time::{
     DateFlags, Duration, ParsedDuration, ParsedTime, Time, TimeKind, is_utc, is_utc_name, offset_seconds,

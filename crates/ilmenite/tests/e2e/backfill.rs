@@ -371,3 +371,22 @@ async fn selective_batch_follows_an_index_and_passes_safe_updates() {
         1175
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn batched_insert_leaves_its_first_id_in_a_file() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(
+        conn,
+        &format!(
+            "CREATE TABLE s (id INT PRIMARY KEY AUTO_INCREMENT, k INT); {}",
+            fill("s", 50, "0")
+        ),
+    )
+    .await;
+    let text = "CREATE TABLE u LIKE s; BATCH LIMIT 10 INSERT INTO u (k) SELECT id FROM s; \
+                UPDATE s SET k = LAST_INSERT_ID()";
+    let id = submit(conn, "f.sql", text).await;
+    assert_eq!(control(conn, "WAIT FOR", id).await, "successful");
+    assert_eq!(rows(conn, "SELECT DISTINCT k FROM s").await, [["1"]]);
+}

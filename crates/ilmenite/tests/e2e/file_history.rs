@@ -4,7 +4,7 @@ use ilmenite_testkit::data_directory;
 use mysql_async::Conn;
 
 use crate::support::migration_files::{apply, control, fill, history, submit};
-use crate::support::{Server, binary, number, output, rows, run, value};
+use crate::support::{Server, binary, number, output, rows, run, value, wait_until};
 
 const V1: &str = "CREATE TABLE plans (id INT PRIMARY KEY, price INT); INSERT INTO plans VALUES (1, 10)";
 
@@ -44,6 +44,14 @@ async fn history_follows_a_restore_and_a_flashback() {
             .concat()
             .contains("V2.sql")
     );
+    run(
+        conn,
+        &format!(
+            "BACKUP TABLE plans TO '{uri}/table'; DROP TABLE plans; RESTORE DATABASE test FROM '{uri}/table'"
+        ),
+    )
+    .await;
+    assert_eq!(history(conn).await, ["V1.sql applied", "V2.sql applied"]);
     for removal in ["DROP TABLE plans", "DROP DATABASE test"] {
         run(
             conn,
@@ -254,4 +262,29 @@ async fn check_ignores_the_queries_of_a_copy() {
     assert_eq!(code, Some(0), "{said}");
     run(conn, "SELECT unused FROM shop.t").await;
     assert_eq!(apply_files(&source, &rename, &["--dry-run"]).await.0, Some(1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn file_is_incomplete_while_it_is_being_undone() {
+    let server = Server::start().await;
+    let (conn, other) = (&mut server.connect().await, &mut server.connect().await);
+    run(conn, V1).await;
+    let id = submit(conn, "V2.sql", "UPDATE plans SET price = 0").await;
+    control(conn, "WAIT FOR", id).await;
+    run(conn, "DROP TABLE plans").await;
+    assert!(control(conn, "UNDO", id).await.contains("recover the table"));
+    assert_eq!(history(conn).await, ["V2.sql applied"]);
+
+    run(
+        other,
+        "FLASHBACK TABLE plans; BEGIN; SELECT * FROM plans FOR UPDATE",
+    )
+    .await;
+    let observe = async {
+        let is_incomplete = || async { history(&mut server.connect().await).await == ["V2.sql incomplete"] };
+        wait_until(120, "the undo has begun", is_incomplete).await;
+        run(other, "COMMIT").await;
+    };
+    assert_eq!(tokio::join!(control(conn, "UNDO", id), observe).0, "successful");
+    assert!(history(conn).await.is_empty());
 }

@@ -2,6 +2,7 @@
 
 use ilmenite_testkit::by_tier;
 use mysql_async::Conn;
+use mysql_async::prelude::Queryable;
 
 use crate::support::migration_files::{assert_same, contents, control, fill, history, submit, submit_around};
 use crate::support::{Server, job, number, rows, run, value};
@@ -354,4 +355,121 @@ async fn orphan_returns_as_an_orphan_and_a_composite_key_is_named() {
         rows(conn, "SELECT OLD_VALUES FROM information_schema.ddl_conflicts").await,
         [["id=2, k=2, p=1"]]
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn conflict_survives_a_conversion_that_rounds_its_values() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    for text in ["", "UPDATE t SET a = a + 5; "] {
+        run(conn, THREE_ROWS).await;
+        let text = format!("{text}ALTER TABLE t MODIFY a DECIMAL(6, 2); UPDATE t SET a = 11");
+        let (id, _) = submit_around(conn, &text, "UPDATE t SET a = 11.25 WHERE id = 1", FAILURE).await;
+        assert_eq!(conflicts(conn).await, ["t 1"], "{text}");
+        assert_eq!(
+            rows(conn, "SELECT a FROM t").await,
+            [["11"], ["2"], ["3"]],
+            "{text}"
+        );
+        run(conn, "UPDATE t SET a = 1 WHERE id = 1").await;
+        assert_eq!(control(conn, "UNDO", id).await, "successful", "{text}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn moved_rows_never_exist_twice() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(conn, THREE_ROWS).await;
+    let before = contents(conn).await;
+    let text = "UPDATE t SET a = 0; UPDATE t SET id = id + 10";
+    let (id, _) = submit_around(conn, text, "UPDATE t SET b = 9 WHERE id = 11", FAILURE).await;
+    assert_eq!(value(conn, "SELECT GROUP_CONCAT(id) FROM t").await, "11,12,13");
+    run(conn, "UPDATE t SET b = 1 WHERE id = 11").await;
+    assert_eq!(control(conn, "UNDO", id).await, "successful");
+    assert_same(&contents(conn).await, &before, text);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn archived_partition_returns() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(
+        conn,
+        &format!("{THREE_ROWS}; ALTER TABLE t PARTITION BY HASH (id) PARTITIONS 2"),
+    )
+    .await;
+    let before = contents(conn).await;
+    let text = "CREATE TABLE e LIKE t; ALTER TABLE e REMOVE PARTITIONING; UPDATE t SET a = a + 1; \
+                ALTER TABLE t EXCHANGE PARTITION p1 WITH TABLE e; UPDATE e SET b = 7";
+    let (_, outcome) = submit_around(conn, text, "DO 0", FAILURE).await;
+    assert!(history(conn).await.is_empty(), "{outcome}");
+    assert_same(&contents(conn).await, &before, &outcome);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_values_never_go_to_renumbered_rows() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    for (table, first) in [
+        ("id INT PRIMARY KEY", "ALTER TABLE t DROP PRIMARY KEY;"),
+        ("id INT", ""),
+    ] {
+        run(
+            conn,
+            &format!(
+                "DROP TABLE IF EXISTS t; CREATE TABLE t ({table}, v INT); \
+                 INSERT INTO t VALUES (10, 1), (20, 2), (30, 3), (40, 4); DELETE FROM t WHERE id = 10"
+            ),
+        )
+        .await;
+        let text = format!(
+            "{first} UPDATE t SET v = 0; ALTER TABLE t ADD n INT AUTO_INCREMENT PRIMARY KEY, ADD INDEX (n, v)"
+        );
+        let report: Option<String> = conn
+            .exec_first("EXPLAIN FORMAT = JSON FOR SCRIPT ?", (&text,))
+            .await
+            .unwrap();
+        assert!(report.unwrap().contains("irreversible"), "{text}");
+        let (id, outcome) = submit_around(conn, &text, "DO 0", FAILURE).await;
+        assert!(outcome.contains("renumbered"), "{outcome}");
+        assert_eq!(number(conn, "SELECT SUM(v) FROM t").await, 0);
+        control(conn, "PURGE", id).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn key_that_changes_without_a_visible_move_is_a_conflict() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    for (text, writes, row) in [
+        (
+            "UPDATE t SET a = 7; ALTER TABLE t DROP PRIMARY KEY",
+            "UPDATE t SET id = 11 WHERE id = 1",
+            "t 1",
+        ),
+        (
+            "DELETE FROM t WHERE id = 1; UPDATE t SET id = id - 1",
+            "UPDATE t SET a = 9 WHERE id = 2",
+            "t 2",
+        ),
+    ] {
+        run(conn, &format!("{THREE_ROWS}; UPDATE t SET a = 0, b = 0")).await;
+        let (id, outcome) = submit_around(conn, text, writes, FAILURE).await;
+        assert!(
+            conflicts(conn).await.contains(&row.to_owned()),
+            "{text}: {outcome}"
+        );
+        control(conn, "PURGE", id).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replaced_and_dropped_view_returns() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(conn, "CREATE VIEW w AS SELECT 1").await;
+    let before = contents(conn).await;
+    let (_, outcome) = submit_around(conn, "ALTER VIEW w AS SELECT 2; DROP VIEW w", "DO 0", FAILURE).await;
+    assert_same(&contents(conn).await, &before, &outcome);
 }

@@ -60,6 +60,9 @@ pub struct DatabaseBackup {
     /// The history of migration files, if the backup has the whole database and its release recorded it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files: Option<Vec<AppliedFile>>,
+    /// Whether the backup is known to have only some of the database's tables.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_partial: bool,
 }
 
 impl Manifest {
@@ -93,6 +96,7 @@ impl Manifest {
                 tables,
                 programs,
                 files,
+                is_partial: !scope.has_whole_databases(),
             });
         }
         let mut settings = Vec::new();

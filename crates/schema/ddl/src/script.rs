@@ -17,7 +17,7 @@ mod journal;
 mod reversal;
 mod selection;
 
-pub(crate) use applied_files::{forget_file, mark_incomplete, restore_history};
+pub(crate) use applied_files::{forget_file, restore_history, set_file_state};
 pub use conflicts::ConflictKey;
 pub use entry::{ConflictReason, JobStep, JournalEntry, RowChanges, TableVersion};
 pub use journal::{Journal, JournalHead, JournalWrite, ScriptState, SkippedRow};

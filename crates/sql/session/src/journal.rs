@@ -32,6 +32,8 @@ pub struct JournalRecorder {
     /// The part of a backfill that the outermost statement runs.
     pub batch: Option<Arc<BackfillBatch>>,
     pub batch_plan: Option<BatchPlan>,
+    /// The first AUTO_INCREMENT value that the last batch has generated.
+    pub generated_id: Option<u64>,
     /// The state that the next commit stores.
     pub next_state: Mutex<Option<ScriptState>>,
     /// The value of `foreign_key_checks` in the last statement.
@@ -52,6 +54,7 @@ impl JournalRecorder {
             journal,
             batch: None,
             batch_plan: None,
+            generated_id: None,
             next_state: Mutex::default(),
             checks_foreign_keys: true,
         })
@@ -97,6 +100,8 @@ impl JournalRecorder {
                     header.row_moves = Some(earlier.wrapping_add(header.moves_rows.into()));
                     header.times = Some((txn.start_ts(), ts));
                 }
+                // After a move, equal values can belong to different rows.
+                rows.retain(|row| header.moves_rows || row.old != row.new);
                 // The search costs a read for each row, so it is made only for the orphans that the job itself may
                 // have left.
                 if self.checks_foreign_keys

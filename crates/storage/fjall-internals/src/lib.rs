@@ -50,7 +50,7 @@
 //!
 //! # Upgrading fjall
 //!
-//! 1. Change both pinned versions. The versions of `lsm-tree` and `sfa` must be those that fjall uses.
+//! 1. Change both pinned versions, and the one in `sst_writer`. The versions of `lsm-tree` and `sfa` must be those that fjall uses.
 //! 2. Compare the sources named above between the two releases, because the tests check the formats but not
 //!    every assumption about behaviour.
 //! 3. Run the tests of this crate and of the embedded engine in the long tier. Those in `tests.rs` fail if a

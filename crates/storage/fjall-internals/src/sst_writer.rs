@@ -38,7 +38,7 @@ pub const BLOCK_BYTES: u32 = 8 << 10;
 const SST_BYTES: u64 = 64 << 20;
 const BUFFER_BYTES: usize = 256 << 10;
 /// The version of `lsm-tree` whose format this module writes.
-const LIBRARY_VERSION: &str = "3.1.10";
+const LIBRARY_VERSION: &str = "3.1.14";
 const FORMAT_VERSION: u8 = 3;
 /// The polling interval and the maximum number of polls while fjall's workers flush the memtables.
 const FLUSH_PAUSE: Duration = Duration::from_millis(1);

@@ -24,7 +24,7 @@ impl JobStatus {
 
     pub fn progress(&self) -> String {
         let line = format!("{}, {} rows: {}", self.state, self.rows, self.comments);
-        match self.blocked_by.is_empty() {
+        match self.blocked_by.is_empty() || self.comments.contains("blocked by") {
             true => line,
             false => format!("{line}; blocked by {}", self.blocked_by),
         }

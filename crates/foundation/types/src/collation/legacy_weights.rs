@@ -8,6 +8,7 @@ use std::iter::FusedIterator;
 use unicode_normalization::char::{decompose_canonical, is_combining_mark};
 
 use super::chars::Chars;
+use crate::letter_case::upper_case;
 
 /// The whitespace and printable ASCII characters other than letters, in the order of the Unicode Collation
 /// Algorithm.
@@ -41,16 +42,6 @@ fn base(c: char) -> char {
     first.unwrap_or(c)
 }
 
-fn upper(c: char) -> char {
-    let mut upper = c.to_uppercase();
-    match (upper.next(), upper.next()) {
-        (Some(u), None) => u,
-        // Keep a character whose upper case has several letters, because `general_ci` maps characters one to
-        // one.
-        _ => c,
-    }
-}
-
 /// Returns one weight per character: the upper-case base letter, or U+FFFD for characters outside the Basic
 /// Multilingual Plane.
 pub(super) fn general_weights(text: &[u8]) -> impl Iterator<Item = u16> + '_ {
@@ -59,7 +50,7 @@ pub(super) fn general_weights(text: &[u8]) -> impl Iterator<Item = u16> + '_ {
             '\0'..='\x7f' => c.to_ascii_uppercase(),
             'ß' => 'S',
             'µ' => '\u{39c}',
-            _ => upper(base(upper(c))),
+            _ => upper_case(base(upper_case(c))),
         };
         u16::try_from(u32::from(folded)).unwrap_or(0xfffd)
     })
@@ -129,7 +120,7 @@ fn single(c: char) -> u32 {
     if is_combining_mark(letter) {
         return 0;
     }
-    let folded = base(upper(letter));
+    let folded = base(upper_case(letter));
     if folded.is_ascii() {
         ascii(folded as u8)
     } else {

@@ -121,9 +121,7 @@ impl WeightTable {
                 for c in group.chars() {
                     *self.cell(c as usize) = cell;
                     // Also reorder the letter's upper case, unless that consists of several characters.
-                    if let (Some(upper), None) = (c.to_uppercase().next(), c.to_uppercase().nth(1)) {
-                        *self.cell(upper as usize) = cell;
-                    }
+                    *self.cell(crate::upper_case(c) as usize) = cell;
                 }
             }
         }

@@ -138,7 +138,7 @@ async fn apply_pending(
     let is_first_run = pending.len() == plan.entries.len();
     report
         .verdict()
-        .map_err(|error| match is_first_run && report.has_invalid_statements() {
+        .map_err(|error| match is_first_run && report.creates_existing_object() {
             true => error + ". If another tool has applied these files, record them with --baseline VERSION",
             false => error,
         })?;
@@ -153,7 +153,14 @@ async fn apply_pending(
         ));
     }
     // If the server refuses a file, the jobs of the earlier files run nevertheless, so their outcome is reported first.
-    let submission = jobs::submit(conn, plan, progress).await;
+    let mut submission = Ok(());
+    for (script, earlier_run) in plan.pending() {
+        jobs::wait_for_room(args, conn, progress).await?;
+        submission = jobs::submit(conn, script, earlier_run, progress).await;
+        if submission.is_err() {
+            break;
+        }
+    }
     conn.query_drop(format!("DO RELEASE_LOCK({LOCK_NAME})"))
         .await
         .map_err(text)?;

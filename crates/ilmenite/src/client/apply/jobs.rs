@@ -3,7 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
-use ilmenite_migration_files::{HistoryChange, JobStatus, Plan};
+use ilmenite_migration_files::{HistoryChange, HistoryRow, JobStatus, MigrationScript};
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use serde_json::json;
@@ -15,6 +15,8 @@ use crate::client::text;
 
 const FIRST_POLL: Duration = Duration::from_millis(10);
 const MAX_POLL: Duration = Duration::from_secs(1);
+/// The number of files that a waiting client keeps in the queue, because each step of a job reads all queued jobs.
+const QUEUED_FILES: usize = 16;
 
 #[derive(Clone)]
 pub(super) struct SubmittedFile {
@@ -23,37 +25,52 @@ pub(super) struct SubmittedFile {
     name: String,
 }
 
-/// Submits the pending files. Each job runs only if the previous one succeeds.
-pub(super) async fn submit(conn: &mut Conn, plan: &Plan<'_>, progress: &mut Progress) -> Result<(), String> {
+/// Submits a pending file, whose job runs only if the previous one succeeds. `earlier_run` is its row in the history.
+pub(super) async fn submit(
+    conn: &mut Conn,
+    script: &MigrationScript,
+    earlier_run: Option<&HistoryRow>,
+    progress: &mut Progress,
+) -> Result<(), String> {
     progress.activity = "submitting the files";
-    for (script, earlier_run) in plan.pending() {
-        if let Some(row) = earlier_run {
-            history::change(conn, &[HistoryChange::Forget(&row.name)]).await?;
+    if let Some(row) = earlier_run {
+        history::change(conn, &[HistoryChange::Forget(&row.name)]).await?;
+    }
+    let file = SubmittedFile {
+        path: script.path.clone(),
+        name: script.name().to_owned(),
+    };
+    let statement = match progress.submitted.back() {
+        Some((job, _)) => format!("ADMIN APPLY FILE ? FROM ? AFTER JOB {job}"),
+        None => "ADMIN APPLY FILE ? FROM ?".to_owned(),
+    };
+    progress.unanswered = Some(file.clone());
+    let answer: Option<(Option<i64>, String)> = conn
+        .exec_first(statement.as_str(), (script.name(), &script.text))
+        .await
+        .map_err(|error| format!("{}: {}", script.path, text(error)))?;
+    progress.unanswered = None;
+    // A small file can be applied, or can fail, before the server answers.
+    match answer {
+        Some((Some(job), state)) if state != "edited" => progress.submitted.push_back((job, file)),
+        _ => {
+            return Err(format!(
+                "{}: another client has changed its row in the history meanwhile; run this command again",
+                script.path
+            ));
         }
-        let file = SubmittedFile {
-            path: script.path.clone(),
-            name: script.name().to_owned(),
-        };
-        let statement = match progress.submitted.back() {
-            Some((job, _)) => format!("ADMIN APPLY FILE ? FROM ? AFTER JOB {job}"),
-            None => "ADMIN APPLY FILE ? FROM ?".to_owned(),
-        };
-        progress.unanswered = Some(file.clone());
-        let answer: Option<(Option<i64>, String)> = conn
-            .exec_first(statement.as_str(), (script.name(), &script.text))
-            .await
-            .map_err(|error| format!("{}: {}", script.path, text(error)))?;
-        progress.unanswered = None;
-        // A small file can be applied, or can fail, before the server answers.
-        match answer {
-            Some((Some(job), state)) if state != "edited" => progress.submitted.push_back((job, file)),
-            _ => {
-                return Err(format!(
-                    "{}: another client has changed its row in the history meanwhile; run this command again",
-                    script.path
-                ));
-            }
-        }
+    }
+    Ok(())
+}
+
+/// Waits until the queue has room for another file, unless the client will exit before its jobs end.
+pub(super) async fn wait_for_room(
+    args: &ApplyArgs,
+    conn: &mut Conn,
+    progress: &mut Progress,
+) -> Result<(), String> {
+    while !args.detach && progress.submitted.len() >= QUEUED_FILES {
+        report_first(args, conn, progress, true).await?;
     }
     Ok(())
 }
@@ -96,8 +113,20 @@ pub(super) async fn report_submitted(
     progress: &mut Progress,
     waits: bool,
 ) -> Result<(), String> {
+    while !progress.submitted.is_empty() {
+        report_first(args, conn, progress, waits).await?;
+    }
+    Ok(())
+}
+
+async fn report_first(
+    args: &ApplyArgs,
+    conn: &mut Conn,
+    progress: &mut Progress,
+    waits: bool,
+) -> Result<(), String> {
     progress.activity = "applying the files";
-    while let Some((job, file)) = progress.submitted.front().cloned() {
+    if let Some((job, file)) = progress.submitted.front().cloned() {
         args.say(&format!("{}: job {job}\n", printable(&file.path)))?;
         if waits {
             let status = follow(args, conn, job).await?;

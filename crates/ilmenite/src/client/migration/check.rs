@@ -69,8 +69,11 @@ impl Report {
         as_text(&self.json, self.is_for_apply)
     }
 
-    pub(crate) fn has_invalid_statements(&self) -> bool {
-        self.failures.contains_key("invalid")
+    pub(crate) fn creates_existing_object(&self) -> bool {
+        let mut findings = items(&self.json["statements"])
+            .iter()
+            .flat_map(|statement| items(&statement["findings"]));
+        findings.any(|finding| string(&finding["message"]).contains("already exists"))
     }
 
     /// Fails if the report has a finding that is not allowed.

@@ -69,7 +69,7 @@ async fn progress_names_the_blocking_connection_and_force_ends_it() {
             .await;
         project.run(&format!("ADMIN FORCE DDL JOBS {}", file[0])).await;
     };
-    tokio::join!(project.succeeds(&[], "; blocked by "), release);
+    tokio::join!(project.succeeds(&[], "blocked by connection"), release);
 }
 
 #[tokio::test(flavor = "multi_thread")]

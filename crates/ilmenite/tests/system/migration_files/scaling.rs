@@ -56,8 +56,11 @@ async fn statements_cost_linear_time() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn files_cost_linear_time() {
-    let file = |id| format!("CREATE TABLE t{id} (a INT); {}", update(id));
-    assert_linear("files", by_tier(4, 40), |count| {
+    let file = |id| match id % 3 {
+        0 => format!("CREATE TABLE t{id} (a INT)"),
+        _ => update(id),
+    };
+    assert_linear("files", by_tier(12, 100), |count| {
         (count, (1..=count).map(file).collect())
     })
     .await;

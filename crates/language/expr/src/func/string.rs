@@ -133,12 +133,10 @@ impl LetterCase {
 
     fn map(self, c: char, charset: &Charset) -> char {
         let mapped = match self {
-            LetterCase::Lower => c.to_lowercase().next(),
-            LetterCase::Upper => Some(c.to_uppercase())
-                .filter(|upper| upper.len() == 1)
-                .and_then(|mut upper| upper.next()),
+            LetterCase::Lower => ilmenite_types::lower_case(c),
+            LetterCase::Upper => ilmenite_types::upper_case(c),
         };
-        mapped.filter(|mapped| charset.holds(*mapped)).unwrap_or(c)
+        if charset.holds(mapped) { mapped } else { c }
     }
 }
 

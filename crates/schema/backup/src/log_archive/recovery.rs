@@ -227,6 +227,7 @@ impl RecoveredCatalog {
             tables,
             programs,
             files,
+            ..
         } in std::mem::take(&mut manifest.databases)
         {
             catalog
@@ -294,6 +295,7 @@ impl RecoveredCatalog {
                     tables: Vec::new(),
                     programs: Vec::new(),
                     files: self.files.get(&info.history_id()).cloned(),
+                    is_partial: false,
                 },
             );
         }

@@ -48,6 +48,9 @@ pub struct TableLineage {
     /// The value that `erased_columns` gets when the running rebuild is published.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub erasing_columns: Option<u64>,
+    /// The time at which a copy has last given the rows other handles. An earlier row id identifies no row any more.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub handles_since: Option<u64>,
 }
 
 impl TableLineage {

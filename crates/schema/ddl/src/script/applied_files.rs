@@ -25,9 +25,8 @@ pub(super) async fn row_of(txn: &Transaction, job: &Job) -> Result<Option<Applie
         .filter(|row| row.job == job.id))
 }
 
-pub(crate) async fn mark_incomplete(txn: &mut Transaction, job: &Job) -> Result<()> {
+pub(crate) async fn set_file_state(txn: &mut Transaction, job: &Job, state: FileState) -> Result<()> {
     if let Some(row) = row_of(txn, job).await? {
-        let state = FileState::Incomplete;
         AppliedFile { state, ..row }.save(txn)?;
     }
     Ok(())

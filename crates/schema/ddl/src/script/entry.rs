@@ -68,6 +68,7 @@ impl RowChanges {
 #[serde(rename_all = "snake_case")]
 pub enum ConflictReason {
     Overwritten,
+    Converted,
     Moved,
     KeyTaken,
     Duplicate,
@@ -82,7 +83,12 @@ impl ConflictReason {
     pub fn as_str(self) -> &'static str {
         match self {
             ConflictReason::Overwritten => "a value of the job was overwritten meanwhile",
-            ConflictReason::Moved => "the row may have been moved to another key",
+            ConflictReason::Converted => {
+                "a value of the job was overwritten, and the rollback has converted the row since"
+            }
+            ConflictReason::Moved => {
+                "the row may have been moved to another key, or its partition has been replaced"
+            }
             ConflictReason::KeyTaken => "another row has the deleted row's primary key",
             ConflictReason::Duplicate => "another row has the old row's unique key",
             ConflictReason::NoParent => "the old row's parent does not exist",

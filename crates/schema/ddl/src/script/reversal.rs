@@ -4,7 +4,7 @@ use ilmenite_alter::{
     AlterAction, CreateView, DdlStatement, JobId, PartitionChange, ProgramAction, ProgramChange, TableName,
     TriggerPosition,
 };
-use ilmenite_catalog::{DatabaseProgram, ForeignKey, Name, ProgramKind, SchemaView};
+use ilmenite_catalog::{DatabaseProgram, ForeignKey, Name, ProgramKind, SchemaView, TableInfo};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -81,20 +81,18 @@ impl Reversal {
                     .collect()
             }
             S::CreateView(create) => match qualified(&create.schema, &create.view.name) {
-                name if find(&name).is_some() => return Reversal::Undo,
+                // A later step can drop the view, which returns with another id.
+                name if let Some(old) = find(&name) => vec![create_view(&name, old, true)],
                 name => vec![S::DropViews {
                     views: vec![name],
                     if_exists: true,
                 }],
             },
-            S::DropViews { views, .. } => Vec::from_iter(views.iter().filter_map(|name| {
-                Some(S::CreateView(Box::new(CreateView {
-                    schema: name.schema.clone(),
-                    view: (**find(name)?).clone(),
-                    replace: false,
-                    alter: false,
-                })))
-            })),
+            S::DropViews { views, .. } => Vec::from_iter(
+                views
+                    .iter()
+                    .filter_map(|name| Some(create_view(name, find(name)?, false))),
+            ),
             S::CreateSequence { sequence, .. } if find(sequence).is_some() => Vec::new(),
             S::CreateSequence { sequence, .. } => vec![S::DropSequences {
                 sequences: vec![sequence.clone()],
@@ -116,6 +114,15 @@ impl Reversal {
             _ => return Reversal::Impossible,
         })
     }
+}
+
+fn create_view(name: &TableName, view: &TableInfo, replace: bool) -> DdlStatement {
+    DdlStatement::CreateView(Box::new(CreateView {
+        schema: name.schema.clone(),
+        view: view.clone(),
+        replace,
+        alter: false,
+    }))
 }
 
 fn qualified(schema: &Name, table: &Name) -> TableName {

@@ -231,8 +231,15 @@ impl Step<'_> {
             return Ok(());
         };
         self.delete_ranges(ranges_only_in(table, &new))?;
+        let renumbers = table
+            .repartition_target
+            .as_ref()
+            .is_some_and(|target| target.row_ids.is_some());
         *table = new;
         table.rows_since = self.txn.start_ts().0;
+        if renumbers {
+            table.lineage.handles_since = Some(table.rows_since);
+        }
         Ok(())
     }
 

@@ -157,7 +157,7 @@ impl Step<'_> {
         (before, table): (&TableInfo, &mut TableInfo),
         copy: TableId,
     ) -> Result<()> {
-        let old = TableInfo {
+        let mut old = TableInfo {
             partition: before.partition.clone(),
             ..table.clone()
         };
@@ -166,6 +166,15 @@ impl Step<'_> {
             None => Meta::new(self.txn).row_id(schema.id, old.id).await?,
         };
         (table.id, table.rows_since) = (copy, self.txn.start_ts().0);
+        let renumbers = before.new_row_ids().is_some()
+            || before
+                .repartition_target
+                .as_ref()
+                .is_some_and(|target| target.row_ids.is_some());
+        if renumbers || before.has_clustered_key() || table.has_clustered_key() {
+            // The copy inherits this lineage.
+            old.lineage.handles_since = Some(table.rows_since);
+        }
         self.replace_table(schema, &old, table).await?;
         if !table.has_clustered_key() {
             Meta::new(self.txn)

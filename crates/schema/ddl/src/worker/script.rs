@@ -8,7 +8,7 @@ use ilmenite_alter::{
     StepRole,
 };
 use ilmenite_base::ErrorClass;
-use ilmenite_catalog::file_history::files_at;
+use ilmenite_catalog::file_history::{FileState, files_at};
 use ilmenite_catalog::{Blocker, Name, OwnerTerm, SchemaId, SchemaInfo, SchemaState};
 use ilmenite_error::code;
 use ilmenite_store::rows::{StoredMetadataRow, encode};
@@ -26,7 +26,7 @@ use crate::job::{
 };
 use crate::script::{
     JobStep, Journal, JournalHead, Reversal, create_journal, forget_file, journal_head, journal_heads,
-    mark_incomplete, remove_journal, restore_history,
+    remove_journal, restore_history, set_file_state,
 };
 
 impl Step<'_> {
@@ -163,6 +163,12 @@ impl Worker {
         };
         let journal = Journal::new(&self.store, run);
         let before = journal.take_over(&mut txn).await?;
+        // Neither `apply` nor a backup must take a half-undone file for applied.
+        if let Some(id) = job.undoes()
+            && let Some(undone) = self.rows.history(id).await?
+        {
+            set_file_state(&mut txn, &undone, FileState::Incomplete).await?;
+        }
         self.commit(txn, stored, term).await?;
         let reverts = job.stage == JobStage::RollingBack || job.undoes().is_some();
         let (blockers, blocked) = watch::channel(Vec::new());
@@ -273,7 +279,9 @@ impl Worker {
             } else if let Some(undo) = undone.undo.as_mut().filter(|_| head.is_partly_reverted()) {
                 undo.is_incomplete = true;
                 txn.put(history_key(id), encode(&undone)?, Check::None)?;
-                mark_incomplete(txn, &undone).await?;
+                set_file_state(txn, &undone, FileState::Incomplete).await?;
+            } else if undone.undo.as_ref().is_some_and(|undo| !undo.is_incomplete) {
+                set_file_state(txn, &undone, FileState::Applied).await?;
             }
             return Ok(());
         }
@@ -288,7 +296,7 @@ impl Worker {
             ..UndoRecord::new(Vec::new(), job.undo_seconds, start)
         });
         match is_incomplete {
-            true => mark_incomplete(txn, job).await,
+            true => set_file_state(txn, job, FileState::Incomplete).await,
             false => self.mark_applied(txn, job, &head.steps).await,
         }
     }

@@ -22,7 +22,7 @@ pub(super) async fn choose(
             .history_id();
         let present = files_at(&store, Some(history), store.timestamp().await?).await?;
         let later = present.iter().find(|file| file.submitted > manifest.snapshot);
-        if !scope.has_whole_databases() {
+        if database.is_partial || !scope.has_whole_databases() {
             database.files = None;
             if let Some(file) = later {
                 let message = format!(

@@ -111,14 +111,19 @@ async fn running_out_of_memory_at_any_point_does_not_hang_the_query() {
         let (expected, took) = (ok(ctx, query).await.text(), began.elapsed());
         let (memory, mut refused) = (ctx.statement.memory.clone(), 0);
         let held = memory.used_bytes();
-        for moment in 0..moments {
-            if moment == 0 {
-                // The thread could start too late, and at least one run must be refused.
+        // A query can finish first, or spill. Earlier moments follow until a run has been refused.
+        for round in 0..20 * moments {
+            if round >= moments && refused > 0 {
+                break;
+            }
+            let delay = took * (round % moments) / (moments * (1 + round / moments));
+            if round == 0 {
+                // The thread could start too late.
                 memory.set_quota(1);
             }
             let tracker = memory.clone();
             let ending = std::thread::spawn(move || {
-                std::thread::sleep(took * moment / moments);
+                std::thread::sleep(delay);
                 tracker.set_quota(1);
             });
             let answer = tokio::time::timeout(Duration::from_secs(60), run(ctx, query)).await;

@@ -44,6 +44,9 @@ pub(super) struct BackfillCursor {
     scanned_rows: u64,
     /// The job's count of changed rows before the first batch.
     earlier_rows: u64,
+    /// The first AUTO_INCREMENT value that a batch has generated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    first_id: Option<u64>,
 }
 
 /// The input that was stored in the journal before the first batch.
@@ -142,6 +145,7 @@ impl Runner {
             self.task.journal.end_selection(selection.snapshot).await?;
         }
         self.checkpoint.backfill = None;
+        self.session.last_insert_id = cursor.first_id.unwrap_or(self.session.last_insert_id);
         self.session.row_count = (self.state.rows - cursor.earlier_rows) as i64;
         Ok(())
     }
@@ -165,6 +169,7 @@ impl Runner {
             now_micros: self.statement_time(),
             scanned_rows: 0,
             earlier_rows: self.state.rows,
+            first_id: None,
         };
         if plan.kind == BackfillKind::Ranges {
             return Ok(cursor);
@@ -309,6 +314,7 @@ impl Runner {
         waits: bool,
     ) -> Result<u64> {
         let shared = Default::default();
+        self.recorder()?.generated_id = None;
         self.recorder()?.batch = Some(Arc::new(BackfillBatch {
             input,
             snapshot,
@@ -341,6 +347,7 @@ impl Runner {
             let rows = self
                 .execute_batch(batch, (input, snapshot), next.now_micros, waits)
                 .await?;
+            next.first_id = next.first_id.or(self.recorder()?.generated_id);
             let table = self.session.txn.pinned(plan.table.id);
             let replaced =
                 || cannot_continue(format_args!("another statement has replaced {}", plan.table.name));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use ilmenite_alter::{AlterAction, DdlStatement, JobId};
 use ilmenite_base::ErrorClass;
 use ilmenite_codec::key::record_range;
-use ilmenite_ddl::{Job, JobState, JobStep, JobType, JournalEntry, JournalHead};
+use ilmenite_ddl::{Job, JobState, JobStep, JobType, JournalEntry, JournalHead, Reversal};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_store::KeyRange;
 use ilmenite_table::ByteRateLimiter;
@@ -147,7 +147,14 @@ impl Runner {
             &job,
             &engine.catalog.view(),
         )
-        .await?;
+        .await;
+        let requests = match requests {
+            // An exchange ends the undo of earlier changes, which a table that will be dropped does not need.
+            Err(error) if error.code == code::cannot_undo_job && self.has_created_table_of(&job).await? => {
+                Some(Vec::new())
+            }
+            requests => requests?,
+        };
         let mut warning = requests.is_none().then(|| {
             format!(
                 "Job {} ({}) cannot be undone, and remains in effect",
@@ -182,6 +189,29 @@ impl Runner {
             write.pop(txn)
         };
         Ok(self.task.journal.commit(&engine.catalog, pop).await?)
+    }
+
+    /// Returns whether `job` has altered a table that an earlier step has created.
+    async fn has_created_table_of(&self, job: &Job) -> Result<bool> {
+        let renames = |action: &AlterAction| matches!(action, AlterAction::RenameTable(_));
+        let table = match &job.statement {
+            DdlStatement::AlterTable { table, actions } if !actions.iter().any(renames) => table,
+            DdlStatement::AlterPartitions { table, .. } if !job.statement.is_exchange() => table,
+            _ => return Ok(false),
+        };
+        let drops_it = |step: &JobStep| match &step.reversal {
+            Reversal::Statements(statements) => {
+                matches!(&statements[..], [DdlStatement::DropTables { tables, .. }] if tables.contains(table))
+            }
+            _ => false,
+        };
+        let (steps, _) = self
+            .session
+            .engine
+            .ddl
+            .steps_of(self.task.journal.run.journal)
+            .await?;
+        Ok(steps.iter().any(drops_it))
     }
 
     /// Fails if a statement of the reversal of `job` would drop an application's rows. The file's own have been reverted.

@@ -6,14 +6,14 @@ use bytes::Bytes;
 use ilmenite_catalog::{ColumnInfo, TableInfo, TableRef};
 use ilmenite_codec::key::{decode_record_handle, decode_table_id, record_key};
 use ilmenite_codec::row::RowDecoder;
-use ilmenite_ddl::RowChanges;
+use ilmenite_ddl::{ConflictReason, RowChanges};
 use ilmenite_error::{Error, Result};
 use ilmenite_session::journal::decode_image;
 use ilmenite_table::{
     HandleMaker, Partitioner, TableWriter, convert_to_column, handle_layout, is_same_value, missing_value,
     row_column,
 };
-use ilmenite_types::{Datum, FieldType, TypeCode};
+use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 
 use super::row_change::{Change, Origin, RecordedRow};
 use crate::refused;
@@ -38,6 +38,8 @@ pub(super) struct Projection {
     new_handles: Option<HandleMaker>,
     partitioner: Option<Arc<Partitioner>>,
     has_retained_values: bool,
+    /// Whether the rows have had other handles meanwhile, under which a change of their keys was no move.
+    is_rekeyed: bool,
 }
 
 /// Returns whether a value of `recorded` is valid in `present`, unless it is NULL.
@@ -87,7 +89,15 @@ impl Projection {
                 .position(|old| old.lineage() == kept.column.lineage() && !old.is_generated())?;
             Some((at, kept.column.name.original.clone(), kept.job))
         });
+        let is_rekeyed = table.lineage.handles_since != recorded.lineage.handles_since;
         let has_same_handles = match (table.has_clustered_key(), recorded.has_clustered_key()) {
+            (false, false) if is_rekeyed => {
+                return Err(refused(format!(
+                    "cannot restore the rows of table {}, because it had no clustered primary key, and its rows have been \
+                     renumbered since; restore them from a backup, or accept them with ADMIN PURGE DDL JOBS",
+                    table.name
+                )));
+            }
             (true, _) => table.id == recorded.id && recorded.has_clustered_key(),
             (false, false) if table.has_common_row_ids() == recorded.has_common_row_ids() => true,
             (false, _) => {
@@ -97,6 +107,17 @@ impl Projection {
                 ));
             }
         };
+        let is_new = |column: &&ColumnInfo| {
+            !column.is_generated() && stored.iter().all(|old| old.lineage() != column.lineage())
+        };
+        let is_key =
+            |column: &&ColumnInfo| !has_same_handles && column.field_type.flags.has(FieldFlags::PRI_KEY);
+        if let Some(column) = table.public_columns().filter(is_key).find(is_new) {
+            return Err(changed_since(
+                table,
+                format_args!("its primary key has the new column {}", column.name),
+            ));
+        }
         let columns = stored
             .iter()
             .map(|column| row_column(column))
@@ -108,6 +129,7 @@ impl Projection {
             new_handles: (!has_same_handles).then(|| HandleMaker::new(table)).transpose()?,
             partitioner: Partitioner::for_table(table)?,
             has_retained_values: !recorded.kept_columns.is_empty(),
+            is_rekeyed,
             table: table.clone(),
         })
     }
@@ -118,6 +140,15 @@ impl Projection {
 
     pub(super) fn rows(&self, entry: RowChanges, writer: &TableWriter) -> Result<Vec<RecordedRow>> {
         let mut rows = Vec::with_capacity(entry.rows.len());
+        // A conversion can round the job's value and the application's to the same one.
+        let converts = self
+            .sources
+            .iter()
+            .any(|source| matches!(source, Source::Recorded(_, Some(_))));
+        let hold = match entry.conflict {
+            Some(ConflictReason::Overwritten) => converts.then_some(ConflictReason::Converted),
+            reason => reason.filter(|reason| *reason == ConflictReason::Converted),
+        };
         for row in entry.rows {
             let decoded = |image: &Option<Bytes>| {
                 image
@@ -127,16 +158,21 @@ impl Projection {
             };
             let change = self.change(decoded(&row.old)?, decoded(&row.new)?, entry.conflict.is_some())?;
             let key = self.present_key(&row.key, &change, writer)?;
+            let is_relocated = self.table.id == entry.table.0 && key != row.key;
             let origin = Origin {
                 checks_foreign_keys: entry.checks_foreign_keys,
-                // The row of an exchanged partition is in another table now.
+                // The row ids of an exchanged partition belong to other rows.
                 row_moves: entry
                     .row_moves
-                    .filter(|_| self.table.id != entry.table.0 || key == row.key),
+                    .filter(|_| !is_relocated || self.table.has_clustered_key()),
                 times: entry.times,
                 moves_rows: entry.moves_rows,
             };
             rows.push(RecordedRow {
+                may_be_elsewhere: is_relocated
+                    || self.is_rekeyed
+                    || entry.conflict == Some(ConflictReason::Moved),
+                hold,
                 key,
                 change,
                 retaining_image: row.old.filter(|_| self.has_retained_values),

@@ -22,6 +22,10 @@ pub(super) struct RecordedRow {
     /// The stored old row, if it has values that are retained for the undo of an earlier schema change.
     pub retaining_image: Option<Bytes>,
     pub origin: Origin,
+    /// Whether the row, if it is missing, may have left with its partition or have changed its key unnoticed.
+    pub may_be_elsewhere: bool,
+    /// The reason why the row stays a conflict for now, even if it has the job's values.
+    pub hold: Option<ConflictReason>,
 }
 
 /// See the fields of `RowChanges`.
@@ -70,6 +74,10 @@ impl RecordedRow {
     /// Adds the conflict that remains of the job's later changes to the row.
     pub(super) fn merge(&mut self, later: RecordedRow) {
         self.origin.moves_rows |= later.origin.moves_rows;
+        // Moved rows return only together, and this transaction may lack the others.
+        self.hold = later
+            .hold
+            .or(later.origin.moves_rows.then_some(ConflictReason::Dependent));
         let (own, Change { old, mut new }) = (&mut self.change, later.change);
         match (&mut own.old, &own.new, old) {
             // An application has inserted the deleted row in between, which remains the conflict.
@@ -116,8 +124,10 @@ impl RecordedRow {
         let verdict = match (old, new, present) {
             (None, None, _) => Verdict::default(),
             (Some(_), _, _) if circumstances.accepts_old_values && is(old) => Verdict::default(),
-            (Some(old), Some(new), None) if are_equal(table, old, new) => Verdict::default(),
-            (_, Some(_), None) if circumstances.has_moved != Some(false) => conflict(ConflictReason::Moved),
+            (Some(old), Some(new), None) if !is_whole && are_equal(table, old, new) => Verdict::default(),
+            (_, Some(_), None) if self.may_be_elsewhere || circumstances.has_moved != Some(false) => {
+                conflict(ConflictReason::Moved)
+            }
             (_, Some(_), None) if is_whole => conflict(ConflictReason::Overwritten),
             (_, Some(_), None) => Verdict::default(),
             (Some(_), None, Some(_)) => conflict(ConflictReason::KeyTaken),
@@ -136,10 +146,14 @@ impl RecordedRow {
             Some(false) => false,
             _ => !is(new),
         };
+        let hold = self
+            .hold
+            .filter(|_| !circumstances.is_retry)
+            .or(is_another_row.then_some(ConflictReason::Moved));
+        if let Some(reason) = hold.filter(|_| verdict.restored.is_some() || verdict.conflict.is_some()) {
+            return conflict(reason);
+        }
         match circumstances.exclusion {
-            _ if is_another_row && (verdict.restored.is_some() || verdict.conflict.is_some()) => {
-                conflict(ConflictReason::Moved)
-            }
             Some(reason) if verdict.restored.is_some() => conflict(reason),
             _ => verdict,
         }

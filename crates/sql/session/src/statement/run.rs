@@ -268,7 +268,12 @@ pub(super) async fn finish(
     if let AttemptResult::Insert(inserted) = done.write()
         && let Some(first) = inserted.first_generated
     {
-        ctx.last_insert_id = first;
+        // A backfill sets the session's value when its statement ends.
+        let is_batch = ctx.txn.batch().is_some();
+        match ctx.txn.recorder.as_mut().filter(|_| is_batch) {
+            Some(recorder) => recorder.generated_id = Some(first),
+            None => ctx.last_insert_id = first,
+        }
         if ctx.vars.insert_id.is_some() {
             // `insert_id` applies to a single statement.
             ctx.vars.set_by_name("insert_id", "0");

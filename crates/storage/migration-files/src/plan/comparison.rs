@@ -66,7 +66,8 @@ fn row_problem(row: &HistoryRow, path: &str) -> Option<Finding> {
     let (state, problem) = match (row.state, &row.missing_objects) {
         (RowState::Unverified, _) => (
             FileState::Unverified,
-            "a point-in-time recovery may have replayed files that the history lacks; find the last file whose \
+            "a point-in-time recovery, or a backup of an earlier release, may have brought back changes of files that the history \
+             lacks; find the last file whose \
              changes the database has, and record the files up to it with --baseline VERSION"
                 .to_owned(),
         ),

@@ -14,7 +14,8 @@ const PAGE_BYTES: usize = 4 << 20;
 
 impl Transaction {
     /// Returns the first changes in `rest`, which must be within one table or index, and removes their keys from it.
-    /// `None` marks the end. The old values are read at `ts`, which must follow the transaction's last write.
+    /// `None` marks the end. The old values are read at `ts`, which must follow the transaction's last write. A key that
+    /// was written with its old value is included, unless it was staged.
     pub async fn next_changes(
         &mut self,
         rest: &mut KeyRange,
@@ -38,7 +39,11 @@ impl Transaction {
         let old = self.store.batch_get(&keys, ts).await?;
         let changes =
             (keys.into_iter().zip(old).zip(new)).map(|((key, old), new)| KeyChange { key, old, new });
-        Ok(Some(changes.filter(|change| change.old != change.new).collect()))
+        Ok(Some(
+            changes
+                .filter(|change| change.old.is_some() || change.new.is_some())
+                .collect(),
+        ))
     }
 
     /// Returns at least the first `PAGE_KEYS` buffered or spilled writes in a range.

@@ -45,8 +45,11 @@ pub(super) struct ScriptSimulator {
     has_unequal_sizes: bool,
     /// Whether a statement that was not simulated may have changed the schema.
     pub may_lack_objects: bool,
-    /// The tables that retain columns or indexes for the undo of the present file.
+    /// The tables that the present file has altered but not created.
     altered: BTreeSet<TableId>,
+    created_here: BTreeSet<TableId>,
+    /// The tables whose rows the present file has changed while only row ids identified them.
+    written_by_row_id: BTreeSet<TableId>,
 }
 
 fn not_run(change: &str, info: &str) -> PreviewRow {
@@ -99,6 +102,8 @@ impl ScriptSimulator {
             has_unequal_sizes: false,
             may_lack_objects: false,
             altered: BTreeSet::new(),
+            created_here: BTreeSet::new(),
+            written_by_row_id: BTreeSet::new(),
         })
     }
 
@@ -109,6 +114,8 @@ impl ScriptSimulator {
         self.unknown_variables.clear();
         self.created.clear();
         self.altered.clear();
+        self.created_here.clear();
+        self.written_by_row_id.clear();
     }
 
     /// Returns the EXPLAIN rows of the script's next statement, or the error with which it would fail.
@@ -264,13 +271,19 @@ impl ScriptSimulator {
         if exchanges_partition(ddl) && changed.iter().any(is_altered) {
             let info = "the exchange ends the undo of the file's earlier changes to these tables; put it in a file of its own";
             rows.push(PreviewRow::new("undo", "is incomplete", info).found(FindingKind::Irreversible));
-        } else if matches!(ddl, Ddl::AlterTable { .. }) {
-            let retaining = changed
-                .iter()
-                .filter_map(|(_, table)| after.table_by_lineage(table.first_id()));
-            let retaining = retaining
-                .filter(|table| !table.kept_columns.is_empty() || !table.retained_indexes.is_empty());
-            self.altered.extend(retaining.map(|table| table.first_id()));
+        } else if matches!(ddl, Ddl::AlterTable { .. }) && !exchanges_partition(ddl) {
+            let altered = changed.iter().map(|(_, table)| table.first_id());
+            self.altered
+                .extend(altered.filter(|id| !self.created_here.contains(id)));
+        }
+        let is_renumbered = |(_, old): &(_, &ilmenite_catalog::TableRef)| {
+            let new = after.table_by_lineage(old.first_id());
+            self.written_by_row_id.contains(&old.first_id())
+                && new.is_some_and(|new| new.lineage.handles_since != old.lineage.handles_since)
+        };
+        if changed.iter().any(is_renumbered) {
+            let info = "it renumbers the rows that the file has changed, so their old values cannot return; put it in a file of its own";
+            rows.push(PreviewRow::new("undo", "is incomplete", info).found(FindingKind::Irreversible));
         }
         let is_resized = |view| check_equal_sizes(view, ScriptRun::PREVIEW.job).is_err();
         if is_resized(&after) && !is_resized(&before) {
@@ -284,7 +297,10 @@ impl ScriptSimulator {
                 .into_iter()
                 .map(|(_, table)| table);
             let new = new.filter(|table| before.table_by_id(table.id).is_none());
-            self.created.extend(new.flat_map(|table| table.physical_ids()));
+            for table in new {
+                self.created.extend(table.physical_ids());
+                self.created_here.insert(table.first_id());
+            }
         } else if !matches!(ddl, Ddl::DropDatabase { .. })
             && !changed.is_empty()
             && changed_ids.all(|id| self.created.contains(&id))
@@ -352,6 +368,9 @@ impl ScriptSimulator {
             PlannedStatementKind::Delete(plan) => plan.targets.iter().map(|it| &it.table).collect(),
         };
         let mut rows = Box::pin(preview_dml(&mut self.ctx, query, &targets[0].info, has_params)).await?;
+        let by_row_id = targets.iter().filter(|table| !table.info.has_clustered_key());
+        self.written_by_row_id
+            .extend(by_row_id.map(|table| table.info.first_id()));
         let mut unseen = Vec::from_iter(targets.iter().map(|table| table.info.id));
         if let Some((table, dml)) = simple_dml(&self.ctx, query, &planned)?.filter(|_| !has_params) {
             let settings = job_settings(&self.ctx)?;
