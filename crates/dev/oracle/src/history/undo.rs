@@ -95,7 +95,7 @@ async fn run_one(
     counts: &RefCell<BTreeMap<String, usize>>,
 ) -> Result<(), String> {
     let mut generator = Generator::new(seed);
-    let database = format!("undo_history_{}_{seed}", std::process::id());
+    let database = format!("history_with_undo_{}_{seed}", std::process::id());
     let greeting = vec!["SET NAMES utf8mb4".into(), format!("USE {database}")];
     let node = |nth: usize| nodes[(seed as usize % nodes.len() + nth) % nodes.len()];
     let mut creator = Client::new(ServerEndpoint::Port(node(0))).with_patience(PATIENCE);

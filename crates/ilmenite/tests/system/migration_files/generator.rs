@@ -24,11 +24,7 @@ const CRASHES: [&str; 5] = [
 
 fn random_file(rng: &mut StdRng) -> Vec<&'static str> {
     let count = rng.random_range(2..=5);
-    let mut statements = Vec::from_iter(
-        STEPS
-            .choose_multiple(rng, count)
-            .flat_map(|group| group.iter().copied()),
-    );
+    let mut statements = Vec::from_iter(STEPS.sample(rng, count).flat_map(|group| group.iter().copied()));
     if rng.random_bool(0.4) {
         statements.insert(
             rng.random_range(0..=statements.len()),

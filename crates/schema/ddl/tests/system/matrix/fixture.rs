@@ -577,7 +577,7 @@ pub(crate) fn cancel_if_asked(node: &Node, id: JobId, scenario: Scenario) -> Joi
 /// faults cause them.
 pub(crate) async fn write_meanwhile(node: &Node, size: Size) -> std::convert::Infallible {
     if size == Size::Empty {
-        return std::future::pending().await;
+        std::future::pending::<!>().await;
     }
     static WRITES: AtomicU64 = AtomicU64::new(0);
     let mut rng = StdRng::seed_from_u64(7);
