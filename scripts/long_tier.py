@@ -49,6 +49,8 @@ SLICES = [
     Slice("cluster-blocking", modules("change_kinds::long_tier_no_statement_queues")),
     Slice("progress", modules("job_progress")),
     Slice("jobs", modules("change_kinds", "empty_table_index", "interrupt", "jobs", "kill", "online", "partitioning")),
+    Slice("file-failpoints", modules("migration_files::failpoints")),
+    Slice("random-files", modules("migration_files::generator")),
     Slice("migration-files", modules("apply", "backfill", "file_history", "migration_files", "rollback")),
     Slice("cluster-jobs", modules("cluster::(?!isolation|large_|pushdown)", "outages")),
     Slice("cluster-sql", modules("cluster")),

@@ -263,7 +263,7 @@ async fn reused_key_does_not_get_the_values_of_a_moved_row() {
             "0,3,0",
         ),
         (&format!("{swap}; UPDATE t SET b = 7"), &["t 1", "t 2"], "0,0,3"),
-        // The keys of so many rows are not recorded.
+        // This transaction moves too many rows for their keys to be recorded.
         (
             &format!("{many}; INSERT INTO t VALUES (1, 0, 100)"),
             &["t 1"],
@@ -471,5 +471,16 @@ async fn replaced_and_dropped_view_returns() {
     run(conn, "CREATE VIEW w AS SELECT 1").await;
     let before = contents(conn).await;
     let (_, outcome) = submit_around(conn, "ALTER VIEW w AS SELECT 2; DROP VIEW w", "DO 0", FAILURE).await;
+    assert_same(&contents(conn).await, &before, &outcome);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replaced_row_regains_the_value_of_a_dropped_column() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(conn, THREE_ROWS).await;
+    let before = contents(conn).await;
+    let text = "ALTER TABLE t DROP b; REPLACE INTO t VALUES (1, 1), (2, 9)";
+    let (_, outcome) = submit_around(conn, text, "DO 0", FAILURE).await;
     assert_same(&contents(conn).await, &before, &outcome);
 }

@@ -38,6 +38,8 @@ pub(super) struct Projection {
     new_handles: Option<HandleMaker>,
     partitioner: Option<Arc<Partitioner>>,
     has_retained_values: bool,
+    /// The position in the decoded row from which the values are those of columns that were already dropped.
+    first_retained: usize,
     /// Whether the rows have had other handles meanwhile, under which a change of their keys was no move.
     is_rekeyed: bool,
 }
@@ -66,6 +68,10 @@ impl Projection {
             .filter(|kept| !kept.is_converted && !kept.is_pending);
         let stored = recorded.public_columns().chain(retained.map(|kept| &kept.column));
         let stored = Vec::from_iter(stored.filter(|column| !column.is_virtual()));
+        let public = recorded
+            .public_columns()
+            .filter(|column| !column.is_virtual())
+            .count();
         let source = |column: &ColumnInfo| {
             Ok(
                 match stored.iter().position(|old| old.lineage() == column.lineage()) {
@@ -84,7 +90,7 @@ impl Projection {
             .iter()
             .filter(|kept| !kept.is_converted && !kept.is_pending);
         let dropped = dropped.filter_map(|kept| {
-            let at = stored
+            let at = stored[..public]
                 .iter()
                 .position(|old| old.lineage() == kept.column.lineage() && !old.is_generated())?;
             Some((at, kept.column.name.original.clone(), kept.job))
@@ -129,6 +135,7 @@ impl Projection {
             new_handles: (!has_same_handles).then(|| HandleMaker::new(table)).transpose()?,
             partitioner: Partitioner::for_table(table)?,
             has_retained_values: !recorded.kept_columns.is_empty(),
+            first_retained: public,
             is_rekeyed,
             table: table.clone(),
         })
@@ -156,7 +163,14 @@ impl Projection {
                     .map(|image| decode_image(&self.decoder, &row.key, image))
                     .transpose()
             };
-            let change = self.change(decoded(&row.old)?, decoded(&row.new)?, entry.conflict.is_some())?;
+            let (old, new) = (decoded(&row.old)?, decoded(&row.new)?);
+            let mut retained = old
+                .iter()
+                .flatten()
+                .zip(new.iter().flatten())
+                .skip(self.first_retained);
+            let resets_retained = retained.any(|(old, new)| !is_same_value(old, new));
+            let change = self.change(old, new, entry.conflict.is_some())?;
             let key = self.present_key(&row.key, &change, writer)?;
             let is_relocated = self.table.id == entry.table.0 && key != row.key;
             let origin = Origin {
@@ -173,6 +187,7 @@ impl Projection {
                     || self.is_rekeyed
                     || entry.conflict == Some(ConflictReason::Moved),
                 hold,
+                resets_retained,
                 key,
                 change,
                 retaining_image: row.old.filter(|_| self.has_retained_values),

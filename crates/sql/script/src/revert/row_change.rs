@@ -21,6 +21,8 @@ pub(super) struct RecordedRow {
     pub change: Change,
     /// The stored old row, if it has values that are retained for the undo of an earlier schema change.
     pub retaining_image: Option<Bytes>,
+    /// Whether the job has changed those values, as REPLACE does.
+    pub resets_retained: bool,
     pub origin: Origin,
     /// Whether the row, if it is missing, may have left with its partition or have changed its key unnoticed.
     pub may_be_elsewhere: bool,
@@ -132,7 +134,11 @@ impl RecordedRow {
             (_, Some(_), None) => Verdict::default(),
             (Some(_), None, Some(_)) => conflict(ConflictReason::KeyTaken),
             (Some(old), Some(new), Some(present)) if !is_whole => {
-                by_column(table, [old, new, present], circumstances)
+                let mut verdict = by_column(table, [old, new, present], circumstances);
+                if self.resets_retained {
+                    verdict.restored.get_or_insert_with(|| Some(present.to_vec()));
+                }
+                verdict
             }
             _ if !is(new) => conflict(ConflictReason::Overwritten),
             _ => Verdict {
