@@ -138,6 +138,7 @@ impl Generator {
                 }
                 _ => Alter::generate(self, &mut change, at),
             };
+            change.after[at].drop_replaced_indexes(&schema[at]);
             change.after[at].complete(&schema[at]);
             if change.computes_foreign_key() {
                 continue;

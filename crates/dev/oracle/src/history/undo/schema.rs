@@ -258,6 +258,22 @@ impl Table {
                 .any(|key| key.has_expression() && key.columns == [id])
     }
 
+    /// Removes the implicit indexes that the statement's new foreign keys replace with their own, as in MySQL.
+    pub(super) fn drop_replaced_indexes(&mut self, before: &Table) {
+        let mut new_keys = self.keys.clone();
+        new_keys.retain(|key| key.is_foreign() && before.key(key.id).is_none());
+        for key in new_keys {
+            if self
+                .keys
+                .iter()
+                .all(|old| !old.is_ordered() || old.name != key.name)
+            {
+                self.keys
+                    .retain(|old| old.kind != KeyKind::Implicit || old.columns != key.columns);
+            }
+        }
+    }
+
     /// Applies the effects that new keys have on the rest of the definition.
     pub(super) fn complete(&mut self, before: &Table) {
         let mut new_keys = self.keys.clone();
