@@ -158,9 +158,15 @@ impl S3 {
                     // s3s-fs evaluates the condition before the upload, so it is atomic only for one write at a time.
                     let is_exclusive =
                         defect != Defect::RacyConditions && request.headers().contains_key("if-none-match");
+                    // A real race would depend on the load, so each of the probe's concurrent writes wins.
+                    let wins = defect == Defect::RacyConditions && request.uri().path().contains("/race-");
                     async move {
                         let _turn = OptionFuture::from(is_exclusive.then(|| lock.lock())).await;
                         let mut answer = service.call(request.map(Body::from)).await?;
+                        if wins && answer.status() == StatusCode::PRECONDITION_FAILED {
+                            let created = hyper::Response::builder().header("etag", "\"0\"");
+                            answer = created.body(Body::empty()).expect("a response");
+                        }
                         if answer.status() == StatusCode::PARTIAL_CONTENT {
                             let nth = counter.fetch_add(1, Ordering::Relaxed);
                             if may_spoil {
