@@ -51,6 +51,19 @@ impl CsvLayout {
         }
         if let Some(at) = head.header {
             let header = &head.records[at];
+            // Without a table, only its position marks the header.
+            let is_like_row =
+                |record: &&SampleRecord| record.cells.len() == header.cells.len() && record.filled() > 1;
+            if targets.is_unknown()
+                && options.skip_rows.is_none()
+                && let Some(line) = head.records[..at].iter().find(is_like_row)
+            {
+                return Err(Error(format!(
+                    "the line '{}' could be a title or a row; add WITH skip_rows = 0 if the file has no header, and \
+                     otherwise WITH header and the number of lines above it in skip_rows",
+                    excerpt(sample.text[line.range.clone()].trim_ascii_end())
+                )));
+            }
             let is_text = |at: usize| {
                 targets
                     .type_of(&layout.mapping, at)

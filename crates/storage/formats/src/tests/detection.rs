@@ -190,6 +190,19 @@ fn header_and_titles_do_not_become_rows() {
         ("A \"title\nOslo,0150\n", "Oslo|0150", ""),
     ];
     check("city post_code", &skipping(1), &cases);
+    let without_table = [
+        (
+            "red,old,\nblue,new,big\ngreen,new,small\n",
+            "error",
+            "title or a row",
+        ),
+        (
+            "Colours,,\nname,age,size\ngreen,new,small\n",
+            "green|new|small",
+            "title",
+        ),
+    ];
+    check("", &ImportOptions::default(), &without_table);
     let prices = [("id,sell_price,buy_price\n1,9,5\n", "error", "sell_price")];
     check("id:int buy:int sell:int", &ImportOptions::default(), &prices);
     check(
