@@ -53,6 +53,12 @@ const REFUSED: &[(&str, &str)] = &[
     ("CREATE DEFINER = mover VIEW v AS SELECT * FROM other.x", "other"),
     ("CREATE DEFINER = mover VIEW v AS SELECT X.id FROM t x", "1054"),
     ("CREATE DEFINER = mover PROCEDURE p() ADMIN CHECK TABLE t", "1064"),
+    ("CREATE PROCEDURE other.p() ADMIN CHECK TABLE x", "1064"),
+    (
+        "CREATE EVENT other.e ON SCHEDULE EVERY 1 DAY DO BACKUP DATABASE * TO 'file:///nightly'",
+        "1064",
+    ),
+    ("ALTER EVENT earlier.e ON SCHEDULE EVERY 2 DAY", "1064"),
     (
         "CREATE DEFINER = mover PROCEDURE p() DELETE FROM other.x",
         "other.x",
@@ -89,6 +95,8 @@ const ACCEPTED: &[&str] = &[
     "ALTER TABLE t DROP b, ADD KEY la (a)",
     "RENAME TABLE other.x TO other.y, w TO w2",
     "INSERT INTO visits VALUES (3, 'c'); UPDATE visits SET id = id + 10",
+    "CREATE VIEW other.v AS SELECT * FROM other.y; CREATE PROCEDURE other.p() DELETE FROM y",
+    "CREATE TRIGGER other.g BEFORE INSERT ON other.y FOR EACH ROW SET NEW.id = 1; ALTER EVENT earlier.e DISABLE",
     "DROP TABLE other.y, u",
     "SET collation_connection = utf8mb4_0900_ai_ci",
     "CREATE DEFINER = mover EVENT e ON SCHEDULE EVERY 1 DAY DO DO 1; ALTER DEFINER = mover EVENT e DISABLE",
@@ -130,6 +138,12 @@ async fn ordinary_work_after_a_cut_over_leaves_the_fall_back_possible() {
     let rehearsal =
         "ALTER TABLE shop.t ADD UNIQUE la (a), ADD KEY lb (b); CREATE USER mover; GRANT ALL ON *.* TO mover";
     run_script(&mut pair.ilmenite.connect().await, rehearsal).await;
+    let backup = format!("'{}/earlier'", pair.ilmenite.objects_uri());
+    let earlier = format!(
+        "CREATE DATABASE earlier; CREATE EVENT earlier.e ON SCHEDULE EVERY 1 DAY DO ADMIN SHOW DDL JOBS; \
+         BACKUP DATABASE earlier TO {backup}"
+    );
+    run_script(&mut pair.ilmenite.connect().await, &earlier).await;
     let plan = pair.migrate(&["cut-over", "--yes"], 0).await;
     assert!(plan.contains("local index la"), "{plan}");
     pair.ilmenite.kill();
@@ -144,6 +158,12 @@ async fn ordinary_work_after_a_cut_over_leaves_the_fall_back_possible() {
     for (sql, reason) in REFUSED {
         assert_refused(new, sql, reason).await;
     }
+    assert_refused(
+        new,
+        &format!("RESTORE DATABASE earlier TO copy FROM {backup}"),
+        "1064",
+    )
+    .await;
     assert_refused(new, &wide_table(), "InnoDB's limit").await;
     run(new, "SET time_zone = 'Europe/Berlin'").await;
     let event = "CREATE DEFINER = mover EVENT e ON SCHEDULE EVERY 1 DAY DO DO 1";

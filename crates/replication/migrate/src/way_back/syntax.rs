@@ -1,13 +1,21 @@
 //! Lets the old server parse a new view or stored program, which the log repeats as the client wrote it. The
 //! statement is only prepared there, so this works on a read-only server and changes nothing.
 //! MySQL 5.7 and MariaDB also parse the expressions of tables, because they lack some of MySQL 8's syntax.
+//!
+//! The definitions in other databases are parsed too, because a replica applies its database filter only to a
+//! statement that it has parsed.
 
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use ilmenite_alter::{AlterAction, DdlStatement, IndexSpec, JobRequest, ProgramAction};
+use ilmenite_alter::{
+    AdoptTable, AdoptTables, AlterAction, DdlStatement, IndexSpec, JobRequest, ProgramAction, ProgramChange,
+};
 use ilmenite_binlog::sql_mode_names;
-use ilmenite_catalog::{ColumnInfo, DefaultKind, Name, ReplicaDialect, ReverseStream, SchemaView};
+use ilmenite_catalog::{
+    ColumnInfo, DatabaseProgram, DefaultKind, EventInfo, Name, ReplicaDialect, ReverseStream, RoutineInfo,
+    SchemaView, TableInfo, TriggerInfo,
+};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_parser::split_time_zone;
 use ilmenite_session::NodeServices;
@@ -27,10 +35,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// (1290), or the job's account lacks a privilege that replication does not need.
 const ACCEPTED_CODES: [u16; 7] = [1295, 1290, 1044, 1142, 1143, 1227, 1370];
 
-struct Definition<'a> {
-    database: &'a str,
-    sql: String,
-    sql_mode: u64,
+struct Definition {
+    /// The database in which the old server resolves the definition, or `None` if only the syntax counts.
+    database: Option<String>,
+    text: DefinitionText,
     /// The time zone that the old server must know.
     zone: Option<String>,
 }
@@ -49,13 +57,14 @@ pub fn check_on_old_server<'a>(
         if let Some(problem) = stream.and_then(|stream| meaning::problem(&view, stream, &request.statement)) {
             return Err(Error::unsupported_ddl(ReverseStream::refusal(problem)));
         }
-        let covered = |stream: &ReverseStream| {
-            definition(&view, stream, &request.statement).filter(|new| stream.covers(new.database))
-        };
-        let Some(definition) = stream.and_then(covered) else {
+        let Some(stream) = stream else {
             return Ok(());
         };
-        let checked = tokio::time::timeout(TIME_LIMIT, rejection(services, &definition)).await;
+        let definitions = definitions(&view, stream, &request.statement);
+        if definitions.is_empty() {
+            return Ok(());
+        }
+        let checked = tokio::time::timeout(TIME_LIMIT, rejection(services, &definitions)).await;
         let problem = match checked.unwrap_or_else(|_| Err(interrupted("it has not caught up in time"))) {
             Ok(None) => return Ok(()),
             Ok(Some(error)) if error.code == code::unknown_time_zone => format!(
@@ -75,54 +84,85 @@ pub fn check_on_old_server<'a>(
     })
 }
 
-fn definition<'a>(
-    view: &'a SchemaView,
-    stream: &ReverseStream,
-    statement: &DdlStatement,
-) -> Option<Definition<'a>> {
+/// The text of a definition, and the `sql_mode` in which it is parsed.
+type DefinitionText = (String, u64);
+
+fn routine_text(routine: &RoutineInfo) -> DefinitionText {
+    (routine.create_statement(), routine.context.sql_mode)
+}
+
+fn event_text(event: &EventInfo) -> DefinitionText {
+    (as_procedure(&event.body), event.context.sql_mode)
+}
+
+fn trigger_text(trigger: &TriggerInfo, table: &Name) -> DefinitionText {
+    (trigger.create_statement(table), trigger.context.sql_mode)
+}
+
+fn view_text(table: &TableInfo, view: &SchemaView) -> Option<DefinitionText> {
+    let new = table.view.as_deref()?;
+    Some((logged_view_query(new, view), new.sql_mode))
+}
+
+/// Returns the views, programs and expressions that the log will contain for the statement.
+fn definitions(view: &SchemaView, stream: &ReverseStream, statement: &DdlStatement) -> Vec<Definition> {
+    if let DdlStatement::AdoptTables(adopted) = statement {
+        return restored_definitions(view, adopted);
+    }
     let zone = meaning::named_zone(view, statement).or_else(|| expression_zone(statement));
-    let (schema, (sql, sql_mode)) = match statement {
-        DdlStatement::CreateView(create) => {
-            let new = create.view.view.as_deref()?;
-            (&create.schema, (logged_view_query(new, view), new.sql_mode))
-        }
-        DdlStatement::Program(program) => {
-            let text = match &program.action {
-                ProgramAction::CreateRoutine { routine, .. } => {
-                    (routine.create_statement(), routine.context.sql_mode)
-                }
-                ProgramAction::CreateTrigger { table, trigger, .. } => {
-                    (trigger.create_statement(table), trigger.context.sql_mode)
-                }
-                ProgramAction::CreateEvent { event, .. } => {
-                    (as_procedure(&event.body), event.context.sql_mode)
-                }
-                ProgramAction::AlterEvent { change, .. } => {
-                    let body = change
-                        .body
-                        .as_deref()
-                        .or(change.schedule.as_ref().map(|_| "DO 0"))?;
-                    (as_procedure(body), change.context.sql_mode)
-                }
-                _ => return None,
-            };
-            (&program.schema, text)
-        }
-        _ if zone.is_some() || stream.dialect == ReplicaDialect::MariaDb || stream.version < (8, 0, 21) => {
-            let (schema, expressions) = table_expressions(statement)?;
-            (
-                schema,
-                (as_procedure(&format!("SELECT ({})", expressions.join("), ("))), 0),
-            )
-        }
-        _ => return None,
+    let parses_expressions =
+        zone.is_some() || stream.dialect == ReplicaDialect::MariaDb || stream.version < (8, 0, 21);
+    let found = match statement {
+        DdlStatement::CreateView(create) => view_text(&create.view, view).map(|text| (&create.schema, text)),
+        DdlStatement::Program(program) => program_text(view, program).map(|text| (&program.schema, text)),
+        _ if parses_expressions => table_expressions(statement).map(|(schema, expressions)| {
+            let query = format!("SELECT ({})", expressions.join("), ("));
+            (schema, (as_procedure(&query), 0))
+        }),
+        _ => None,
     };
-    Some(Definition {
-        database: &view.schema(&schema.lower)?.name.original,
-        sql,
-        sql_mode,
-        zone,
-    })
+    Vec::from_iter(found.and_then(|(schema, text)| {
+        let database = &view.schema(&schema.lower)?.name.original;
+        let database = stream.covers(database).then(|| database.clone());
+        Some(Definition { database, text, zone })
+    }))
+}
+
+fn program_text(view: &SchemaView, program: &ProgramChange) -> Option<DefinitionText> {
+    match &program.action {
+        ProgramAction::CreateRoutine { routine, .. } => Some(routine_text(routine)),
+        ProgramAction::CreateTrigger { table, trigger, .. } => Some(trigger_text(trigger, table)),
+        ProgramAction::CreateEvent { event, .. } => Some(event_text(event)),
+        ProgramAction::AlterEvent { name, change } => match &change.body {
+            Some(body) => Some((as_procedure(body), change.context.sql_mode)),
+            // The log repeats the whole event after these changes.
+            None if change.schedule.is_some() || change.rename.is_some() || change.preserve.is_some() => view
+                .event(&program.schema.lower, &name.lower)
+                .map(|event| event_text(event)),
+            None => None,
+        },
+        _ => None,
+    }
+}
+
+/// Returns the views and programs of a RESTORE. Only their syntax counts, because the old server gets their tables
+/// together with them.
+fn restored_definitions(view: &SchemaView, adopted: &AdoptTables) -> Vec<Definition> {
+    let programs = adopted.programs.iter().map(|(_, program)| match program {
+        DatabaseProgram::Routine(routine) => routine_text(routine),
+        DatabaseProgram::Event(event) => event_text(event),
+    });
+    let of_tables = adopted.tables.iter().flat_map(|AdoptTable { table, .. }| {
+        let triggers = table.triggers.iter();
+        let triggers = triggers.map(|trigger| trigger_text(trigger, &table.name));
+        triggers.chain(view_text(table, view))
+    });
+    let definition = |text| Definition {
+        database: None,
+        text,
+        zone: None,
+    };
+    programs.chain(of_tables).map(definition).collect()
 }
 
 /// Returns the zone that the log will specify for the statement's generated columns, constraints and indexes.
@@ -185,8 +225,8 @@ fn table_expressions(statement: &DdlStatement) -> Option<(&Name, Vec<&str>)> {
     (!expressions.is_empty()).then_some((schema, expressions))
 }
 
-/// Returns the error with which the old server rejects the definition.
-async fn rejection(services: &NodeServices, definition: &Definition<'_>) -> Result<Option<Error>> {
+/// Returns the error with which the old server rejects one of the definitions.
+async fn rejection(services: &NodeServices, definitions: &[Definition]) -> Result<Option<Error>> {
     let jobs = records::jobs(&services.store).await?;
     let job = jobs
         .into_iter()
@@ -198,21 +238,28 @@ async fn rejection(services: &NodeServices, definition: &Definition<'_>) -> Resu
     let url = records::url(services, job.id).await?;
     let source = SourceServer::of_job(&job, url.as_deref())?;
     let mut old = source.connect().await?;
-    let first = parse(&mut old, definition).await?;
-    if first.as_ref().is_none_or(|error| error.code == code::syntax) {
-        return Ok(first);
+    for definition in definitions {
+        match parse(&mut old, definition).await? {
+            Some(error) if error.code == code::syntax => return Ok(Some(error)),
+            Some(_) if definition.database.is_some() => {}
+            _ => continue,
+        }
+        // The definition may use a table, column or function that the old server has yet to create.
+        let end = log.current().await?;
+        let end = file_number(&end.file).map(|file| (file, end.offset));
+        while applied_position(&source, &mut old).await? < end {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        if let Some(error) = parse(&mut old, definition).await? {
+            return Ok(Some(error));
+        }
     }
-    // The definition may use a table, column or function that the old server has yet to create.
-    let end = log.current().await?;
-    let end = file_number(&end.file).map(|file| (file, end.offset));
-    while applied_position(&source, &mut old).await? < end {
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-    parse(&mut old, definition).await
+    Ok(None)
 }
 
-async fn parse(old: &mut Conn, definition: &Definition<'_>) -> Result<Option<Error>> {
-    let mut modes = sql_mode_names(definition.sql_mode, false);
+async fn parse(old: &mut Conn, definition: &Definition) -> Result<Option<Error>> {
+    let (sql, sql_mode) = &definition.text;
+    let mut modes = sql_mode_names(*sql_mode, false);
     // Only these modes affect parsing, and the old server may not know all of the others.
     modes.retain(|mode| {
         [
@@ -225,11 +272,13 @@ async fn parse(old: &mut Conn, definition: &Definition<'_>) -> Result<Option<Err
     });
     execute(old, &format!("SET sql_mode = {}", literal(&modes.join(",")))).await?;
     let parsing = async {
-        if let Some(zone) = &definition.zone {
+        if let Some((zone, _)) = definition.zone.as_ref().zip(definition.database.as_ref()) {
             execute(old, &format!("SET time_zone = {}", literal(zone))).await?;
         }
-        execute(old, &format!("USE {}", name(definition.database))).await?;
-        prepare(old, &definition.sql).await
+        // Without a current database, the parser would stop at the first unqualified name.
+        let database = definition.database.as_deref().unwrap_or("information_schema");
+        execute(old, &format!("USE {}", name(database))).await?;
+        prepare(old, sql).await
     };
     match parsing.await {
         Err(error) if ACCEPTED_CODES.contains(&error.code) => Ok(None),
