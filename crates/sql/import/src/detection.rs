@@ -5,7 +5,7 @@ use ilmenite_alter::{ImportInto, SourceFile};
 use ilmenite_error::{Error, Result};
 use ilmenite_formats::{
     CsvLayout, DateFormat, ImportDialect, ImportOptions, ImportTargets, TextEncoding, TextSample, is_dump,
-    is_parquet,
+    is_parquet, starts_with_sql,
 };
 use ilmenite_parser::DataFormat;
 use serde::{Deserialize, Serialize};
@@ -46,6 +46,12 @@ pub async fn format_of_content(
     };
     let mut reader = ImportFileReader::open(&import.uri, file, 0..file.bytes, cancel).await?;
     let (head, _) = reader.peek().await?;
+    if starts_with_sql(&head) && !is_dump(&head) {
+        return Err(Error::import_precheck_failed(
+            "the file starts with an SQL statement; specify FORMAT 'sql' (--format sql) to load the rows that it \
+             inserts, or FORMAT 'csv' to load its lines",
+        ));
+    }
     let dump = is_dump(&head).then_some(DataFormat::Sql);
     Ok(is_parquet(&head).then_some(DataFormat::Parquet).or(dump))
 }

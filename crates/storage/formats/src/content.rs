@@ -74,6 +74,37 @@ pub fn is_dump(head: &[u8]) -> bool {
     starts.iter().any(|start| head.starts_with(start.as_bytes()))
 }
 
+/// Returns whether `head` starts with a statement that could begin a dump, but also be a row of a text file.
+pub fn starts_with_sql(head: &[u8]) -> bool {
+    let head = head.strip_prefix(BYTE_ORDER_MARK).unwrap_or(head);
+    let begins = |line: &[u8], starts: &[&str]| {
+        starts.iter().any(|start| {
+            line.get(..start.len())
+                .is_some_and(|line| line.eq_ignore_ascii_case(start.as_bytes()))
+        })
+    };
+    let is_preamble = |line: &&[u8]| {
+        line.is_empty()
+            || begins(line, &["--", "#", "/*"])
+            || (line.ends_with(b";") && begins(line, &["BEGIN", "START TRANSACTION", "SET ", "USE "]))
+    };
+    let starts = [
+        "INSERT INTO ",
+        "INSERT IGNORE ",
+        "REPLACE INTO ",
+        "CREATE TABLE ",
+        "CREATE DATABASE ",
+        "DROP TABLE ",
+        "LOCK TABLES ",
+        "TRUNCATE TABLE ",
+        "DELETE FROM ",
+    ];
+    let mut lines = head.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
+    lines
+        .find(|line| !is_preamble(line))
+        .is_some_and(|line| begins(line, &starts))
+}
+
 /// The way in which the bytes of a file become UTF-8.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TextEncoding {

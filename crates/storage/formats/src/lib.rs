@@ -31,7 +31,7 @@ mod text;
 mod values;
 
 pub use columns::{ColumnMapping, ImportTargets, TargetColumn};
-pub use content::{BYTE_ORDER_MARK, TextDecoder, TextEncoding, is_dump, is_parquet};
+pub use content::{BYTE_ORDER_MARK, TextDecoder, TextEncoding, is_dump, is_parquet, starts_with_sql};
 pub use csv::{
     CsvLayout, CsvSyntax, ImportDialect, ImportOptions, LoadDataClauses, Record, RecordReader, SAMPLE_BYTES,
     TextSample,

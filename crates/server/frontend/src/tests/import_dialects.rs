@@ -55,6 +55,16 @@ async fn ordinary_files_give_the_same_rows_as_a_clean_one() {
         let (found, message) = import(s, &dir.path().join(name), content, with).await;
         assert_eq!(found, expected, "{name}: {message}");
     }
+    for preamble in ["", "BEGIN;\n", "-- rows\n\nSET NAMES utf8mb4;\n"] {
+        let bare = format!("{preamble}{}", dump.split_once('\n').unwrap().1);
+        let path = dir.path().join("bare.dump");
+        let message = import(s, &path, bare.as_bytes(), "").await.1;
+        assert!(message.contains("--format sql"), "{message}");
+        assert_eq!(
+            import(s, &path, bare.as_bytes(), "FORMAT 'sql'").await.0,
+            expected
+        );
+    }
     let reversed = "SELECT at, vip, due, paid, full_name, id FROM t";
     ok(
         s,

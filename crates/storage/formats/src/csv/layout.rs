@@ -51,19 +51,7 @@ impl CsvLayout {
         }
         if let Some(at) = head.header {
             let header = &head.records[at];
-            // Without a table, only its position marks the header.
-            let is_like_row =
-                |record: &&SampleRecord| record.cells.len() == header.cells.len() && record.filled() > 1;
-            if targets.is_unknown()
-                && options.skip_rows.is_none()
-                && let Some(line) = head.records[..at].iter().find(is_like_row)
-            {
-                return Err(Error(format!(
-                    "the line '{}' could be a title or a row; add WITH skip_rows = 0 if the file has no header, and \
-                     otherwise WITH header and the number of lines above it in skip_rows",
-                    excerpt(sample.text[line.range.clone()].trim_ascii_end())
-                )));
-            }
+            head.check_titles(at, sample, options, targets)?;
             let is_text = |at: usize| {
                 targets
                     .type_of(&layout.mapping, at)
@@ -144,6 +132,8 @@ fn could_be_row(sample: &TextSample, first: &SampleRecord) -> Error {
 pub(super) struct FileHead {
     pub records: Vec<SampleRecord>,
     pub header: Option<usize>,
+    /// Whether the header is a line of few names, which could also be a title above the real header.
+    may_be_title: bool,
     /// The number of the header's cells that name a column.
     pub matched: usize,
     /// The lines that the option `skip_rows` or a `sep=` line excludes, and their size within the sample.
@@ -187,6 +177,7 @@ impl FileHead {
         let mut head = FileHead {
             records,
             header: None,
+            may_be_title: false,
             matched: 0,
             skip_lines,
             skipped_bytes,
@@ -194,6 +185,7 @@ impl FileHead {
         };
         if options.header || options.skip_rows != Some(0) {
             head.header = match targets.is_unknown() {
+                true if options.header && options.skip_rows.is_some() => None,
                 true => head.probable_header(first_unskipped, options),
                 false => head.named_header(sample, first_unskipped, targets),
             };
@@ -201,8 +193,11 @@ impl FileHead {
         if options.header && head.header.is_none() {
             let width = usual_width(&head.records[first_unskipped..]);
             let is_full = |at: &usize| 2 * head.records[*at].filled() > width;
+            let is_wide = |at: &usize| head.records[*at].cells.len() >= width;
             let mut unskipped = first_unskipped..head.records.len();
-            head.header = unskipped.clone().find(is_full).or(unskipped.next());
+            let first = unskipped.clone().find(|at| is_wide(at) || is_full(at));
+            head.may_be_title = options.skip_rows.is_none() && first < unskipped.clone().find(is_full);
+            head.header = first.or(unskipped.next());
         }
         if let Some(header) = head.header.map(|at| &head.records[at]) {
             head.matched = matched_names(header, targets).len();
@@ -290,6 +285,38 @@ impl FileHead {
         (!self.records[start..=at].iter().any(has_value)).then_some(at)
     }
 
+    /// Fails if the lines up to the header, which is the record `at`, could also be read in another way.
+    fn check_titles(
+        &self,
+        at: usize,
+        sample: &TextSample,
+        options: &ImportOptions,
+        targets: &ImportTargets,
+    ) -> Result<()> {
+        let header = &self.records[at];
+        if self.may_be_title {
+            return Err(Error(format!(
+                "the line '{}' could be a title or the header; give the number of lines above the header in \
+                     skip_rows",
+                excerpt(sample.text[header.range.clone()].trim_ascii_end())
+            )));
+        }
+        // Without a table, only its position marks the header.
+        let is_like_row =
+            |record: &&SampleRecord| record.cells.len() == header.cells.len() && record.filled() > 1;
+        if targets.is_unknown()
+            && options.skip_rows.is_none()
+            && let Some(line) = self.records[..at].iter().find(is_like_row)
+        {
+            return Err(Error(format!(
+                "the line '{}' could be a title or a row; add WITH skip_rows = 0 if the file has no header, and \
+                     otherwise WITH header and the number of lines above it in skip_rows",
+                excerpt(sample.text[line.range.clone()].trim_ascii_end())
+            )));
+        }
+        Ok(())
+    }
+
     /// Returns a notice if the header or the lines above it might be rows.
     fn header_notice(
         &self,
@@ -303,8 +330,9 @@ impl FileHead {
         let is_unskipped = |record: &SampleRecord| record.range.start >= self.skipped_bytes;
         if let Some(title) = self.records[..at].iter().find(|record| is_unskipped(record)) {
             return Some(format!(
-                "The lines above the header were skipped as a title, starting with '{}'; add WITH skip_rows = 0 \
-                 if they are rows",
+                "The lines above the header '{}' were skipped as a title, starting with '{}'; add WITH \
+                 skip_rows = 0 if all of them are rows",
+                text(header),
                 text(title)
             ));
         }

@@ -203,6 +203,27 @@ fn header_and_titles_do_not_become_rows() {
         ),
     ];
     check("", &ImportOptions::default(), &without_table);
+    let with_header = |skip_rows| ImportOptions {
+        header: true,
+        skip_rows,
+        ..ImportOptions::default()
+    };
+    let (sparse, titled) = ("Who,\na,1\nd,2\n", "List\nWho,\na,1\nd,2\n");
+    let doubts = [
+        (sparse, "error", "title or the header"),
+        (titled, "error", "title or the header"),
+    ];
+    check("name n:int", &with_header(None), &doubts);
+    check(
+        "name n:int",
+        &with_header(Some(0)),
+        &[(sparse, "a|1 / d|2", "names no column")],
+    );
+    check(
+        "name n:int",
+        &with_header(Some(1)),
+        &[(titled, "a|1 / d|2", "names no column")],
+    );
     let prices = [("id,sell_price,buy_price\n1,9,5\n", "error", "sell_price")];
     check("id:int buy:int sell:int", &ImportOptions::default(), &prices);
     check(
