@@ -1,8 +1,8 @@
 //! Estimates the current number of rows in a table.
 //!
 //! The store's own estimate includes old versions. On a remote store it also includes the indexes and the other
-//! tables in the same regions. There, a small table is counted, and the estimate of a larger one is bounded by the
-//! number of writes since its last analysis.
+//! tables in the same regions. Statistics correct it by a ratio, which garbage collection outdates. In both cases, a
+//! small table is counted, and the estimate of a larger one is bounded by the number of writes since its last analysis.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ impl RowEstimate {
         statistics: Option<&TableStatistics>,
         written_rows: &ModifiedRowCounts,
     ) -> Result<RowEstimate> {
-        if store.exclusive() {
+        if store.exclusive() && statistics.is_none() {
             let stored = RowEstimate::of_regions(store, table, statistics).await?;
             // Full-text relevance depends on the number of rows, so old versions must not hide a small table.
             if stored.rows > COUNTED_ROWS as f64 && table.indexes.iter().any(|index| index.is_fulltext()) {

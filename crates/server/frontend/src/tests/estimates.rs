@@ -438,3 +438,18 @@ async fn a_rewritten_column_has_statistics_when_it_becomes_public() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn old_versions_do_not_change_the_size_of_an_analyzed_table() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    ok(s, "CREATE TABLE t (id INT PRIMARY KEY, a INT)").await;
+    let values = Vec::from_iter((0..1_500).map(|id| format!("({id}, 0)"))).join(",");
+    ok(s, &format!("INSERT INTO t VALUES {values}")).await;
+    ok(s, "ANALYZE TABLE t").await;
+    for _ in 0..4 {
+        ok(s, "UPDATE t SET a = a + 1").await;
+    }
+    let meta = rows(s, "SHOW STATS_META").await.remove(0);
+    assert!(meta.contains("1500"), "{meta}");
+}
