@@ -6,6 +6,7 @@
 mod aged;
 mod applications;
 mod compare;
+mod everyday;
 mod fulltext;
 mod import;
 mod limit;
@@ -27,6 +28,7 @@ use crate::database::{CACHE_BYTES, SORT_BYTES, System, duckdb, innodb, postgres}
 use crate::options::CommonArgs;
 use crate::process::{self, say};
 use crate::{pages, report};
+use everyday::Key;
 use testbed::{SectionReport, Testbed};
 
 #[derive(Debug, Args)]
@@ -49,6 +51,10 @@ pub(crate) struct AllArgs {
     /// Ilmenite's store
     #[arg(long, default_value = "embedded", conflicts_with = "record")]
     engine: Engine,
+
+    /// Give Ilmenite this memory limit, such as 512MiB, instead of a fixed cache
+    #[arg(long, value_name = "SIZE", conflicts_with = "record")]
+    memory_limit: Option<String>,
 
     /// Number of times that each measurement is made
     #[arg(long, default_value_t = 3, default_value_if("smoke", "true", "1"))]
@@ -73,6 +79,11 @@ enum Section {
     Fulltext,
     Vector,
     UnderLoad,
+    Everyday,
+    EverydaySmall,
+    EverydayUuid,
+    EverydayBinlog,
+    EverydayStore,
     Sysbench,
     Applications,
     Tpch,
@@ -103,7 +114,18 @@ impl Section {
     }
 
     async fn measure(self, args: &AllArgs, testbed: &mut Testbed) -> Result<SectionReport, String> {
+        let everyday = |key, published_rows| everyday::Variant {
+            key,
+            published_rows,
+            has_short_statements: self == Section::Everyday,
+        };
         match self {
+            Section::Everyday => everyday::measure(testbed, everyday(Key::Integer, 400_000)).await,
+            Section::EverydaySmall => everyday::measure(testbed, everyday(Key::Integer, 20_000)).await,
+            Section::EverydayUuid => everyday::measure(testbed, everyday(Key::Uuid, 200_000)).await,
+            Section::EverydayBinlog | Section::EverydayStore => {
+                everyday::measure(testbed, everyday(Key::Integer, 200_000)).await
+            }
             Section::Index => schema_changes::add_index(testbed).await,
             Section::Modify => schema_changes::modify_column(testbed).await,
             Section::Orders => orders::measure(testbed, orders::Origin::Import).await,
@@ -200,9 +222,18 @@ async fn run_section(
 
 async fn start_systems(args: &AllArgs, section: Section, testbed: &mut Testbed) -> Result<(), String> {
     let dir = &testbed.dir;
+    let logs = section == Section::EverydayBinlog;
+    let engine = match section {
+        Section::EverydayStore => Engine::Store,
+        _ => args.engine,
+    };
     let start_ilmenite = async |binary: PathBuf| {
-        let cache = format!("--cache-bytes={CACHE_BYTES}");
-        let mut server = ilmenite::start(dir, &binary, args.engine, &cache).await?;
+        let memory = match &args.memory_limit {
+            Some(limit) => format!("--memory-limit={limit}"),
+            None => format!("--cache-bytes={CACHE_BYTES}"),
+        };
+        let flags = logs.then_some("--log-bin");
+        let mut server = ilmenite::start(dir, &binary, engine, &memory, flags.as_slice()).await?;
         let budget = format!("SET GLOBAL ilmenite_ddl_memory_budget = {SORT_BYTES}");
         server.run(&budget).await.map(|_| server)
     };
@@ -210,8 +241,8 @@ async fn start_systems(args: &AllArgs, section: Section, testbed: &mut Testbed) 
         testbed.databases.push(match system {
             _ if !section.includes(system) => continue,
             System::Ilmenite => start_ilmenite(args.common.binary()?).await?,
-            System::Mysql => innodb::start_mysql(dir).await?,
-            System::Mariadb => innodb::start_mariadb(dir).await?,
+            System::Mysql => innodb::start_mysql(dir, logs).await?,
+            System::Mariadb => innodb::start_mariadb(dir, logs).await?,
             System::Postgres => postgres::start(dir).await?,
             System::Duckdb => duckdb::start(dir).await?,
         });

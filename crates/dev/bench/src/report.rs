@@ -135,6 +135,11 @@ impl Samples {
         })
     }
 
+    /// Returns how many times longer `system` takes than Ilmenite.
+    pub(crate) fn speedup_over(&self, measure: &str, system: System) -> Option<f64> {
+        Some(self.best(measure, &[system], Better::Lower)?.1 / self.ours(measure)?)
+    }
+
     /// Formats a table with a row for each contender.
     pub(crate) fn by_contender(&self) -> String {
         let measures = self.distinct(|s| &s.measure);

@@ -68,7 +68,8 @@ pub(crate) async fn run(args: &SoakArgs) -> Result<(), String> {
     }
     let base = process::scratch_dir(args.common.dir.as_deref())?;
     let flag = format!("--memory-limit={}", args.limit_bytes());
-    let mut server = ilmenite::start(base.path(), &args.common.binary()?, Engine::Embedded, &flag).await?;
+    let mut server =
+        ilmenite::start(base.path(), &args.common.binary()?, Engine::Embedded, &flag, &[]).await?;
     say(&format!(
         "server: process {:?}, port {}",
         server.pids(),

@@ -22,6 +22,7 @@ pub(crate) async fn start(
     binary: &Path,
     engine: Engine,
     memory_flag: &str,
+    server_flags: &[&str],
 ) -> Result<Database, String> {
     let port = process::free_port()?;
     let data_dir = base.join(format!("ilmenite-{port}"));
@@ -32,6 +33,7 @@ pub(crate) async fn start(
         .arg(format!("--port={port}"))
         .arg("--secure-file-priv")
         .arg(base)
+        .args(server_flags)
         .arg("--store");
     match engine {
         Engine::Embedded => command.arg(&data_dir).arg(memory_flag),
