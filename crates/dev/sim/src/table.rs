@@ -321,6 +321,8 @@ pub async fn change(
         duplicates: Default::default(),
         partitions: None,
         catalog: None,
+        has_locked_old_rows: false,
+        updated: None,
     };
     let handle = Handle::Int(change.id());
     let datums = match change.after() {

@@ -291,6 +291,13 @@ impl MemoryReservation {
             && self.grow(bytes).is_ok()
     }
 
+    /// Returns whether `try_grow` would refuse because of the memory that is in use already.
+    pub fn should_spill(&self) -> bool {
+        let (quota, used) = (self.tracker.quota_bytes(), self.tracker.used_bytes());
+        quota.saturating_sub(used) < quota / UNSPILLABLE_QUOTA_DIVISOR
+            || (used > SMALL_HOLDER_BYTES / 2 && should_spill(used))
+    }
+
     pub fn bytes(&self) -> u64 {
         self.bytes
     }

@@ -6,6 +6,9 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 
+/// The capacity for the first row of a batch, and the most that is reserved for the others in advance.
+const FIRST_ROW_BYTES: usize = 512;
+const MAX_RESERVED_BYTES: usize = 1 << 20;
 const MAX_RETAINED_SCRATCH_BYTES: usize = 256 << 10;
 
 /// The location, in the write batch's shared byte buffer, of one key-value pair of a row: its record or one
@@ -44,7 +47,7 @@ pub(super) struct EncodedBatchBuilder {
 impl EncodedBatchBuilder {
     pub(crate) fn with_capacity(entries: usize) -> Self {
         EncodedBatchBuilder {
-            data: Vec::with_capacity(entries * 48),
+            data: Vec::with_capacity(FIRST_ROW_BYTES),
             entries: Vec::with_capacity(entries),
             pairs: Vec::new(),
         }
@@ -52,6 +55,17 @@ impl EncodedBatchBuilder {
 
     pub(crate) fn push_absent(&mut self) {
         self.entries.push(BatchEntry::default());
+    }
+
+    pub(crate) fn push_absent_many(&mut self, count: usize) {
+        self.entries
+            .resize(self.entries.len() + count, BatchEntry::default());
+    }
+
+    /// Reserves memory for a batch of `rows` rows that are somewhat larger than the one that it has.
+    pub(crate) fn reserve_like_first(&mut self, rows: usize) {
+        self.data
+            .reserve_exact((self.data.len() * (rows - 1) * 3 / 2).min(MAX_RESERVED_BYTES));
     }
 
     pub(crate) fn push(&mut self, key: &[u8], value: &[u8], distinct: bool) {

@@ -10,6 +10,8 @@ use ilmenite_store::Timestamp;
 use ilmenite_types::Datum;
 use jiff::tz::TimeZone;
 
+use crate::partial_update::PartialUpdate;
+
 /// The options for writing a batch of rows.
 #[derive(Clone, Copy)]
 pub struct WriteOptions<'a> {
@@ -28,6 +30,10 @@ pub struct WriteOptions<'a> {
     pub partitions: Option<&'a [TableId]>,
     /// The allocator of row numbers, which is required while a job numbers the table's rows.
     pub catalog: Option<&'a Catalog>,
+    /// Whether the transaction has locked each old row exclusively, and has not written it since it read `stored`.
+    pub has_locked_old_rows: bool,
+    /// If set, all changes are updates of these columns, and need only the values that they decode.
+    pub updated: Option<&'a PartialUpdate>,
 }
 
 impl WriteOptions<'_> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ilmenite_catalog::{ColumnId, ColumnInfo, IndexId, IndexInfo, TableInfo};
-use ilmenite_codec::row::{Cell, RowWriter};
+use ilmenite_codec::row::{Cell, RowPatch, RowWriter};
 use ilmenite_codec::terms::PLAIN_VALUE;
 use ilmenite_codec::{
     ColumnCodec, Handle, HandleColumn, HandleLayout, HandleRef, IndexColumn, IndexDecoder, IndexEncoder,
@@ -16,6 +16,7 @@ use jiff::tz::TimeZone;
 use crate::change::RowId;
 use crate::error::{Error, Result};
 use crate::generated_columns::{array_of, cell_type};
+use crate::partial_update::CellChange;
 use crate::retained::{
     EvictionMarker, Marker, ReplacementColumn, converted_restore_source, is_saved_from_key,
 };
@@ -193,6 +194,19 @@ enum StoredValueSource {
     EvictionMarker(EvictionMarker),
 }
 
+impl StoredValueSource {
+    /// Returns the position of the column on whose value the cell of an updated row depends.
+    fn position(&self) -> Option<usize> {
+        let replacement = match self {
+            StoredValueSource::Position(position) => return Some(*position),
+            StoredValueSource::Retained { replacement, .. } => replacement,
+            StoredValueSource::Marker(marker) => &marker.replacement,
+            StoredValueSource::EvictionMarker(marker) => &marker.replacement,
+        };
+        replacement.as_ref().map(|column| column.position)
+    }
+}
+
 /// Returns a column id in the form in which rows store it.
 pub(crate) fn cell_id(id: ColumnId) -> Result<u32> {
     u32::try_from(id).map_err(|_| Error::Damaged(format!("column id {id} out of range")))
@@ -208,6 +222,49 @@ impl StoredColumn {
             // the column is being dropped or restored.
             skip_null: omits_null(column)? && !column.field_type.flags.has(FieldFlags::AUTO_INCREMENT),
         })
+    }
+
+    /// Adds the column's cell, if it has one. See `TableCodec::encode_row`.
+    #[inline]
+    fn encode(
+        &self,
+        datums: &[Datum],
+        old: Option<(HandleRef<'_>, &Bytes)>,
+        zone: Option<&TimeZone>,
+        writer: &mut RowWriter,
+    ) -> Result<()> {
+        let mut mark = |is_marked: Result<bool>| {
+            is_marked.map(|is_marked| {
+                if is_marked {
+                    writer.null(self.id)
+                }
+            })
+        };
+        let cell = match &self.source {
+            StoredValueSource::Position(position) => match datums.get(*position) {
+                Some(Datum::Null) => Cell::Null,
+                Some(value) => {
+                    return Ok(writer.value(self.id, |data| self.codec.encode_cell(value, zone, data))?);
+                }
+                None => {
+                    return Err(Error::Bug(format!(
+                        "cannot encode a row: it has {} values, fewer than the table has columns",
+                        datums.len()
+                    )));
+                }
+            },
+            StoredValueSource::Marker(marker) => return mark(marker.marks(old, datums, zone)),
+            StoredValueSource::EvictionMarker(marker) => return mark(marker.marks(old, datums, zone)),
+            StoredValueSource::Retained { fill, replacement } => match (old, replacement) {
+                (Some(old), Some(replacement)) if replacement.changes(old, datums, zone)? => Cell::Missing,
+                (Some((_, old)), _) => RowView::new(old)?.find(self.id.into())?,
+                (None, _) => fill.as_deref().map_or(Cell::Null, Cell::Value),
+            },
+        };
+        match cell {
+            Cell::Null if self.skip_null => Ok(()),
+            cell => Ok(writer.cell(self.id, cell)?),
+        }
     }
 }
 
@@ -311,53 +368,52 @@ impl TableCodec {
     ) -> Result<()> {
         writer.clear();
         for column in &self.columns {
-            let position = match &column.source {
-                StoredValueSource::Position(position) => *position,
-                StoredValueSource::Marker(marker) => {
-                    if marker.marks(old, datums, zone)? {
-                        writer.null(column.id);
-                    }
-                    continue;
-                }
-                StoredValueSource::EvictionMarker(marker) => {
-                    if marker.marks(old, datums, zone)? {
-                        writer.null(column.id);
-                    }
-                    continue;
-                }
-                StoredValueSource::Retained { fill, replacement } => {
-                    let cell = match (old, replacement) {
-                        (Some(old), Some(replacement)) if replacement.changes(old, datums, zone)? => {
-                            Cell::Missing
-                        }
-                        (Some((_, old)), _) => RowView::new(old)?.find(column.id.into())?,
-                        (None, _) => fill.as_deref().map_or(Cell::Null, Cell::Value),
-                    };
-                    match cell {
-                        Cell::Value(bytes) => writer.value(column.id, |data| {
-                            data.extend_from_slice(bytes);
-                            Ok(())
-                        })?,
-                        Cell::Null if !column.skip_null => writer.null(column.id),
-                        Cell::Null | Cell::Missing => {}
-                    }
-                    continue;
-                }
-            };
-            let value = datums.get(position).ok_or_else(|| {
-                Error::Bug(format!(
-                    "cannot encode a row: it has {} values, fewer than the table has columns",
-                    datums.len()
-                ))
-            })?;
-            match value {
-                Datum::Null if column.skip_null => {}
-                Datum::Null => writer.null(column.id),
-                value => writer.value(column.id, |data| column.codec.encode_cell(value, zone, data))?,
-            }
+            column.encode(datums, old, zone, writer)?;
         }
         writer.finish(out);
         Ok(())
+    }
+
+    /// Returns the changes to a row's cells, by ascending id, if the columns at the positions that `is_written` accepts
+    /// get new values. As in `encode_row`, the cells of former columns disappear.
+    pub(crate) fn cell_changes(&self, is_written: impl Fn(usize) -> bool) -> Vec<CellChange> {
+        let (mut changes, mut next_id) = (Vec::new(), 0);
+        for (at, column) in self.columns.iter().enumerate() {
+            changes.extend((next_id < column.id).then(|| CellChange::Remove(next_id..=column.id - 1)));
+            changes.extend(
+                column
+                    .source
+                    .position()
+                    .is_some_and(&is_written)
+                    .then_some(CellChange::Encode(at)),
+            );
+            next_id = column.id + 1;
+        }
+        changes.push(CellChange::Remove(next_id..=u32::MAX));
+        changes
+    }
+
+    /// Works like `encode_row`, but encodes only the cells of `changes`, and copies the others from the old row.
+    pub(crate) fn patch_row(
+        &self,
+        changes: &[CellChange],
+        datums: &[Datum],
+        old: (HandleRef<'_>, &Bytes),
+        zone: Option<&TimeZone>,
+        writer: &mut RowWriter,
+        out: &mut Vec<u8>,
+    ) -> Result<()> {
+        let mut patch = RowPatch::new(old.1, writer)?;
+        for change in changes {
+            match change {
+                CellChange::Remove(ids) => drop(patch.remove_all(ids)?),
+                CellChange::Encode(at) => {
+                    let column = &self.columns[*at];
+                    column.encode(datums, Some(old), zone, patch.remove(column.id)?)?;
+                }
+            }
+        }
+        Ok(patch.finish(out)?)
     }
 
     /// Appends the defaults of the columns that statements cannot see to the values of the visible columns.

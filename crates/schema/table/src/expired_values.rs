@@ -128,19 +128,6 @@ impl ExpiredValueFilter {
     }
 }
 
-/// Adds a cell of a stored row to `writer`. The values and the NULLs must each be added in id order.
-pub(crate) fn write_cell(writer: &mut RowWriter, id: ColumnId, cell: Cell<'_>) -> Result<()> {
-    match cell {
-        Cell::Value(bytes) => writer.value(cell_id(id)?, |data| {
-            data.extend_from_slice(bytes);
-            Ok(())
-        })?,
-        Cell::Null => writer.null(cell_id(id)?),
-        Cell::Missing => {}
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 #[test]
 fn only_expired_cells_are_removed() {
@@ -152,7 +139,7 @@ fn only_expired_cells_are_removed() {
             } else {
                 Cell::Value(&[*id as u8])
             };
-            write_cell(&mut writer, *id, cell).unwrap();
+            writer.cell(*id as u32, cell).unwrap();
         }
         writer.finish(&mut row);
         row

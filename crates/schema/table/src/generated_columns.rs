@@ -425,6 +425,16 @@ impl RowExpressions {
             || self.columns.iter().any(|column| column.reads.contains(&position))
     }
 
+    /// Returns whether `fill` may look at the column at this position.
+    pub(crate) fn uses(&self, position: usize) -> bool {
+        self.reads(position)
+            || !self.new_members.is_empty()
+            || self
+                .checks
+                .iter()
+                .any(|(_, _, check)| check.reads.contains(&position))
+    }
+
     /// Computes the generated columns whose position `is_missing` accepts. CHECK constraints are not
     /// evaluated, and a value that does not fit is adjusted. TIMESTAMP values are in UTC.
     pub(crate) fn fill_missing(&self, row: &mut [Datum], is_missing: &dyn Fn(usize) -> bool) -> Result<()> {

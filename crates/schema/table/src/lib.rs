@@ -73,6 +73,7 @@ mod index_entries;
 mod key_bounds;
 mod limiter;
 mod locked_keys;
+mod partial_update;
 mod partition;
 mod projection;
 mod ranges;
@@ -120,6 +121,7 @@ pub use index_entries::{BatchEntries, IndexEntries};
 pub use key_bounds::{has_unnumbered_row, max_auto_id, max_row_id, row_handles};
 pub use limiter::ByteRateLimiter;
 pub use locked_keys::{has_lockable_backfill, rewrites_rows, write_locked_keys};
+pub use partial_update::PartialUpdate;
 pub use partition::{
     Partitioner, StoredRowPartitioner, check_partitions, check_retyped_column, hashes_alike,
     is_allowed_in_column_list,
@@ -140,4 +142,6 @@ pub use type_change::{
     TypeChangeValidator, TypeChangeViolation, clip_to_column, convert_to_column, exceeds_column_type,
 };
 pub use unique_key_notes::{all_notes, append_note_prefix, note_owner, note_range, split_note};
-pub use writer::{ChildRowKeys, ChildRowSearch, Orphan, OrphanRowFinder, TableWriter, foreign_key_layout};
+pub use writer::{
+    ChildRowKeys, ChildRowSearch, Orphan, OrphanRowFinder, TableWriter, foreign_key_layout, moving_column,
+};

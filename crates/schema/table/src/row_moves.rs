@@ -46,7 +46,7 @@ pub fn moves_rows(txn: &Transaction, table: &TableInfo) -> Result<bool> {
 /// Records that `txn` moves the row with the record key `from`.
 pub(crate) fn note_moved_row(txn: &mut Transaction, table: &TableInfo, from: &[u8]) -> Result<()> {
     let key = marker_key(table.first_id(), txn.start_ts());
-    let listed = txn.buffered(&key).flatten().cloned().unwrap_or_default();
+    let listed = txn.buffered(&key).flatten().unwrap_or_default();
     if table.ends_with_transaction || listed == ONE {
         return Ok(());
     }

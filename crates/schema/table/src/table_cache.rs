@@ -11,10 +11,12 @@ use ilmenite_types::Datum;
 use jiff::tz::TimeZone;
 use parking_lot::Mutex;
 
-use crate::{HandleMaker, RowExtender, TableWriter};
+use crate::{HandleMaker, PartialUpdate, RowExtender, TableWriter};
 
 /// The maximum number of cached tables. When it is reached, the whole cache is cleared.
 const KEPT_TABLES: usize = 4096;
+/// The maximum number of cached column sets of a table. When it is reached, they are all removed.
+const KEPT_UPDATES: usize = 32;
 
 /// The cache of `WritableTable`s, shared by all sessions on a node.
 #[derive(Default)]
@@ -63,6 +65,8 @@ pub struct WritableTable {
     pub auto_increment: Option<usize>,
     pub public: usize,
     pub has_timestamps: bool,
+    /// The results of `partial_update`, by the assigned positions.
+    updates: Mutex<AHashMap<Vec<usize>, Option<Arc<PartialUpdate>>>>,
 }
 
 impl WritableTable {
@@ -82,6 +86,7 @@ impl WritableTable {
             extension: RowExtender::new(table, ColumnInfo::is_virtual)?,
             handles: HandleMaker::new(table)?,
             auto_increment,
+            updates: Mutex::default(),
             public: table.public_columns().count(),
             has_timestamps: table
                 .columns
@@ -108,6 +113,34 @@ impl WritableTable {
         zone: Option<&TimeZone>,
     ) -> Result<Handle> {
         Ok(self.handles.handle(datums, generated, zone)?)
+    }
+
+    /// Returns the work for an update that assigns only the columns at these positions, unless it needs whole rows.
+    pub fn partial_update(&self, assigned: &[usize]) -> Result<Option<Arc<PartialUpdate>>> {
+        if let Some(known) = self.updates.lock().get(assigned) {
+            return Ok(known.clone());
+        }
+        let update = PartialUpdate::new(&self.writer, assigned)?.map(Arc::new);
+        let mut updates = self.updates.lock();
+        if updates.len() >= KEPT_UPDATES {
+            updates.clear();
+        }
+        updates.insert(assigned.to_vec(), update.clone());
+        Ok(update)
+    }
+
+    /// Works like `decode` in UTC, but may leave the columns that `update` does not need NULL.
+    #[inline]
+    pub fn decode_for(
+        &self,
+        update: &PartialUpdate,
+        handle: HandleRef<'_>,
+        stored: &bytes::Bytes,
+    ) -> Result<Vec<Datum>> {
+        match update.decode(handle, stored) {
+            Some(row) => Ok(row?),
+            None => self.decode(handle, stored, None),
+        }
     }
 
     /// Decodes all columns of a stored row. TIMESTAMP values are converted to `zone`, or stay in UTC if it is

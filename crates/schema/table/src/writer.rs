@@ -3,6 +3,7 @@
 
 mod batch_encoding;
 mod batch_write;
+mod block_write;
 mod child_search;
 mod double_write;
 mod foreign_key;
@@ -12,6 +13,7 @@ mod parent_search;
 mod partition_routing;
 mod row_size;
 mod row_write;
+mod update_scope;
 
 use std::sync::Arc;
 
@@ -41,6 +43,7 @@ pub use foreign_key::foreign_key_layout;
 pub use orphans::{Orphan, OrphanRowFinder};
 use row_size::RowSizeEstimate;
 use row_write::RowChangeWriter;
+pub use update_scope::moving_column;
 
 /// The maximum size of the rows in a batch for a table with an index of terms, in bytes. Their entries can be
 /// tens of times larger, and must stay below `MAX_BATCH_BYTES`.

@@ -13,6 +13,8 @@ use parking_lot::Mutex;
 pub(crate) struct LockRules {
     /// Whether the isolation level is above READ COMMITTED.
     pub is_repeatable: bool,
+    /// Whether scans lock whole ranges, if the store can.
+    pub locks_gaps: bool,
     /// Whether the scans that neither find rows to change nor have a locking clause take shared locks.
     locks_all_reads: bool,
     /// Whether the statement may have a scan that takes no locks.
@@ -26,6 +28,7 @@ pub(crate) struct LockRules {
 impl LockRules {
     pub(crate) const SERIALIZABLE: LockRules = LockRules {
         is_repeatable: true,
+        locks_gaps: true,
         locks_all_reads: true,
         may_read_snapshot: false,
         is_semi_consistent: false,
@@ -55,6 +58,7 @@ impl LockRules {
             };
         LockRules {
             is_repeatable,
+            locks_gaps: is_repeatable,
             locks_all_reads,
             may_read_snapshot: !locks_all_reads && !planned.reads_what_it_locks(),
             is_semi_consistent,
@@ -121,7 +125,7 @@ impl StatementLocks {
 
     /// Returns `None` if the transaction is optimistic.
     pub(crate) fn new(txn: &Transaction, rules: LockRules, began: Timestamp) -> Option<Self> {
-        let holds_ranges = rules.is_repeatable && txn.store().has_range_locks();
+        let holds_ranges = rules.locks_gaps && txn.store().has_range_locks();
         (txn.mode() == TxnMode::Pessimistic).then(|| StatementLocks {
             locker: txn.locker().clone(),
             rules,

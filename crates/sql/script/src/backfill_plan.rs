@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use ilmenite_catalog::{ColumnInfo, ReferentialAction, SchemaView, TableRef};
+use ilmenite_catalog::{ReferentialAction, SchemaView, TableRef};
 use ilmenite_codec::key::record_range;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::scans_of;
@@ -20,7 +20,7 @@ use ilmenite_planner::PlanMode;
 use ilmenite_session::SessionContext;
 use ilmenite_session::statement::{StatementTables, eval_context, plan};
 use ilmenite_store::KeyRange;
-use ilmenite_table::{HandleMaker, Partitioner, referenced_columns};
+use ilmenite_table::{moving_column, referenced_columns};
 use ilmenite_types::{FieldFlags, FieldType};
 
 use crate::refused;
@@ -113,23 +113,6 @@ fn carries_state(statement: &sql::Statement) -> Option<&'static str> {
         ControlFlow::Continue(())
     });
     reason
-}
-
-/// Returns a column of the row's key or partition that the assignments can change.
-pub fn moving_column<'t>(table: &'t TableRef, assigned: &[usize]) -> Result<Option<&'t ColumnInfo>> {
-    let mut placing = match HandleMaker::new(table)? {
-        HandleMaker::Column(at) => vec![at],
-        HandleMaker::Columns(positions, _) => positions,
-        HandleMaker::Generated(_) => Vec::new(),
-    };
-    placing.extend(
-        Partitioner::for_table(table)?
-            .iter()
-            .flat_map(|partitions| partitions.columns()),
-    );
-    let mut columns = placing.into_iter().map(|at| &table.columns[at]);
-    Ok(columns
-        .find(|column| assigned.contains(&column.offset) || (column.is_generated() && !assigned.is_empty())))
 }
 
 /// Returns whether the foreign keys' actions for a change of `table` can update other rows of that table. The change is a

@@ -22,7 +22,7 @@ mod source;
 use ilmenite_base::ErrorClass;
 use ilmenite_error::Error;
 
-pub use backfill_plan::{BackfillKind, BackfillPlan, moving_column};
+pub use backfill_plan::{BackfillKind, BackfillPlan};
 pub use classification::{DmlMode, StatementClass};
 pub use job::{JobSession, run};
 pub use reader::StatementReader;

@@ -80,12 +80,12 @@ impl ModifiedRowCounts {
             let Ok(TableKey::Record { table_id, .. }) = decode_table_key(key) else {
                 return None;
             };
-            // Writes are in key order, so the rows of one table are adjacent.
+            // The rows of one table are mostly adjacent.
             match tables.last_mut() {
                 Some((last, rows)) if *last == table_id => *rows += 1,
                 _ => tables.push((table_id, 1)),
             }
-            Some(&key[..])
+            Some(key)
         });
         self.keys.note(txn.start_ts().millis(), of_rows);
         for (key, rows) in txn.writes_in_pieces() {

@@ -14,12 +14,13 @@ pub(crate) mod write;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use ahash::RandomState;
+use ahash::{AHashSet, RandomState};
 use bytes::Bytes;
 use ilmenite_base::lanes;
 
 use crate::core::Core;
 use crate::format;
+use crate::gc::HoldPin;
 use crate::key_gap::KeyGapCache;
 use crate::metrics::count_conflict;
 use crate::read_watch::ReadWatch;
@@ -27,15 +28,18 @@ use crate::staged::{StagedCommit, View};
 use crate::{delta, memtables, read};
 use ilmenite_locks::CommitLocks;
 use ilmenite_store::{
-    Check, CommitRequest, Durability, Error, LeaseEnd, Mutation, Precondition, Result, Timestamp,
+    Check, CommitRequest, Durability, Error, LeaseEnd, Mutation, Precondition, Result, RunMerge, Timestamp,
+    WriteKind, WriteRun,
 };
 use queue::{PushOutcome, QueueReservation};
 use write::{CommitAt, VersionWrite, WRITE_OVERHEAD_BYTES, WriteRequest};
 
-/// Implements `Store::commit`. `watch` replaces the request's reads, which the caller has validated.
+/// Implements `Store::commit` and `RunSupport::commit_runs`. `watch` replaces the request's reads, which the caller
+/// has validated.
 pub(crate) async fn commit(
     core: &Core,
     request: CommitRequest,
+    runs: Vec<WriteRun>,
     watch: Option<Arc<ReadWatch>>,
 ) -> Result<Timestamp> {
     let CommitRequest {
@@ -51,7 +55,12 @@ pub(crate) async fn commit(
         lease,
         publishes,
     } = request;
-    let bytes = check_sizes(core.options.max_transaction_bytes, &mutations, &preconditions)?;
+    let bytes = check_sizes(
+        core.options.max_transaction_bytes,
+        &mutations,
+        &runs,
+        &preconditions,
+    )?;
     let staged = match (StagedCommit::begin(&core.keyspaces, start_ts), publishes) {
         (own, None) => own,
         (None, Some(ts)) => Some(StagedCommit::of_pending(&core.keyspaces, ts)?),
@@ -61,12 +70,16 @@ pub(crate) async fn commit(
             ));
         }
     };
-    if mutations.is_empty() && preconditions.is_empty() && staged.is_none() {
+    if mutations.is_empty() && runs.is_empty() && preconditions.is_empty() && staged.is_none() {
         core.transactions.end(start_ts);
         return core.oracle.timestamp();
     }
     core.sync_log().map_or(Ok(()), |log| log.check_progress())?;
-    memtables::apply_backpressure(&core.keyspaces, bytes, &mutations, || core.check_open()).await?;
+    let keys = mutations
+        .iter()
+        .map(|m| &m.key[..])
+        .chain(runs.iter().map(WriteRun::prefix));
+    memtables::apply_backpressure(&core.keyspaces, bytes, keys, || core.check_open()).await?;
     let room = core.queue.room(bytes).await?;
     let (locks, existed) = core
         .transactions
@@ -76,22 +89,18 @@ pub(crate) async fn commit(
         .inspect_err(count_conflict)?;
 
     let view = core.keyspaces.view_of(start_ts);
-    let mut versions = Vec::with_capacity(mutations.len());
-    let mut gap = KeyGapCache::for_keys(mutations.len());
-    let mut gc_pin = None;
+    let (mut versions, mut gap) = (VersionList::new(core), KeyGapCache::for_keys(mutations.len()));
+    versions.add_runs(&runs, &mutations)?;
     for (m, existed) in mutations.into_iter().zip(existed) {
         let hides = check(core, start_ts, &m, existed, &view, &mut gap).inspect_err(count_conflict)?;
-        let delta = match &m.value {
-            Some(value) if value.len() >= delta::MIN_VALUE_BYTES && hides => {
-                gc_pin.get_or_insert_with(|| core.gc.pin_holds());
-                delta::encode(&core.keyspaces, &m.key, value)?
-            }
-            _ => None,
-        };
-        let raw = delta.unwrap_or_else(|| format::encode_value(m.value.as_deref()));
-        versions.push(VersionWrite::new(&core.keyspaces, m.key, raw, hides));
+        versions.add(m.key, m.value.as_deref(), hides)?;
     }
-    drop(view);
+    drop((view, runs));
+    let VersionList {
+        versions,
+        gc_pin: _gc_pin,
+        ..
+    } = versions;
 
     let queued = core.transactions.queue_commit(start_ts);
     let request = WriteRequest {
@@ -117,13 +126,82 @@ pub(crate) async fn commit(
     queue(core, request, room, start_ts).await
 }
 
+/// The versions of a commit.
+struct VersionList<'c> {
+    core: &'c Core,
+    versions: Vec<VersionWrite>,
+    /// Keeps the bases of the deltas from garbage collection until the commit has ended.
+    gc_pin: Option<Option<HoldPin<'c>>>,
+    raw: Vec<u8>,
+}
+
+impl<'c> VersionList<'c> {
+    fn new(core: &'c Core) -> Self {
+        VersionList {
+            core,
+            versions: Vec::new(),
+            gc_pin: None,
+            raw: Vec::new(),
+        }
+    }
+
+    /// Adds the write of a key. `hides` is whether the key may have an older version.
+    fn add(&mut self, key: Bytes, value: Option<&[u8]>, hides: bool) -> Result<()> {
+        let delta = match value {
+            Some(value) if value.len() >= delta::MIN_VALUE_BYTES && hides => {
+                self.gc_pin.get_or_insert_with(|| self.core.gc.pin_holds());
+                delta::encode(&self.core.keyspaces, &key, value)?
+            }
+            _ => None,
+        };
+        if delta.is_none() {
+            self.raw.clear();
+            self.raw.push(format::kind_of(value));
+            self.raw.extend_from_slice(value.unwrap_or_default());
+        }
+        self.versions
+            .push(VersionWrite::new(key, delta.as_ref().unwrap_or(&self.raw), hides));
+        Ok(())
+    }
+
+    /// Adds the writes of the runs, except those that the `newer` mutations replace.
+    fn add_runs(&mut self, runs: &[WriteRun], newer: &[Mutation]) -> Result<()> {
+        for runs in runs.chunk_by(|a, b| a.prefix() == b.prefix()) {
+            let replacing = newer
+                .iter()
+                .map(|m| &m.key[..])
+                .filter(|key| key.starts_with(runs[0].prefix()));
+            let (replaced, mut merge) = (AHashSet::from_iter(replacing), RunMerge::of_all(runs));
+            self.versions.reserve(merge.max_len());
+            while let Some((block, at)) = merge.next_write() {
+                if replaced.is_empty() || !replaced.contains(block.key(at)) {
+                    self.add(
+                        block.key_bytes(at),
+                        block.value(at),
+                        block.kind(at) != WriteKind::Insert,
+                    )?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
 /// Validates key, value and transaction sizes, and rejects duplicate keys. Returns the size of the request in
 /// bytes.
-fn check_sizes(limit: usize, mutations: &[Mutation], preconditions: &[Precondition]) -> Result<usize> {
+fn check_sizes(
+    limit: usize,
+    mutations: &[Mutation],
+    runs: &[WriteRun],
+    preconditions: &[Precondition],
+) -> Result<usize> {
     let bytes = |key: &Bytes, value: &Option<Bytes>| {
         key.len() + value.as_ref().map_or(0, Bytes::len) + WRITE_OVERHEAD_BYTES
     };
-    let mut size = 0;
+    let blocks = runs.iter().flat_map(WriteRun::blocks);
+    let mut size: usize = blocks
+        .map(|block| block.bytes() + block.len() * WRITE_OVERHEAD_BYTES)
+        .sum();
     for m in mutations {
         format::check_key(&m.key)?;
         format::check_value(m.value.as_deref().unwrap_or_default())?;

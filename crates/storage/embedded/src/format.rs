@@ -62,15 +62,13 @@ pub(crate) fn encode_lock_record() -> Vec<u8> {
 }
 
 pub(crate) fn encode_value(value: Option<&[u8]>) -> Vec<u8> {
-    match value {
-        Some(v) => {
-            let mut out = Vec::with_capacity(v.len() + 1);
-            out.push(KIND_PUT);
-            out.extend_from_slice(v);
-            out
-        }
-        None => vec![KIND_DELETE],
-    }
+    [&[kind_of(value)], value.unwrap_or_default()].concat()
+}
+
+/// Returns the kind byte that precedes a new value, or that is the whole delete marker.
+#[inline]
+pub(crate) fn kind_of(value: Option<&[u8]>) -> u8 {
+    if value.is_some() { KIND_PUT } else { KIND_DELETE }
 }
 
 /// Appends the key with its zero bytes escaped, without the terminator.

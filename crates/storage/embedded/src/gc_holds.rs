@@ -73,7 +73,7 @@ async fn write(core: &Core, id: &str, value: Option<Bytes>) -> Result<()> {
         durability: Durability::Sync,
         ..CommitRequest::default()
     };
-    let outcome = commit::commit(core, request, None).await;
+    let outcome = commit::commit(core, request, Vec::new(), None).await;
     if outcome.is_err() {
         core.transactions.end(start_ts);
     }

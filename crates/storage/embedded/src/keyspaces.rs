@@ -25,6 +25,7 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use ilmenite_store::{Error, KeyRange, Result, Timestamp, prefix_end};
 
+use crate::change_times::ChangeTimes;
 use crate::compaction::CompactionScheduler;
 use crate::dead_spans::{DeadSpans, SharedSpanState};
 use crate::disk_health::DiskHealth;
@@ -119,6 +120,7 @@ pub(crate) struct Keyspaces {
     /// The registry of the uncommitted and recently committed writes that large transactions stored (staged)
     /// ahead of their commits.
     pub staged: PieceRegistry,
+    pub change_times: ChangeTimes,
     structure: RwLock<()>,
     creating: Mutex<()>,
     /// Whether a keyspace was dropped since `free_dropped` last flushed the memtables.
@@ -225,6 +227,7 @@ impl Keyspaces {
             two_phase,
             compactions,
             staged: PieceRegistry::default(),
+            change_times: ChangeTimes::default(),
             structure: RwLock::new(()),
             creating: Mutex::new(()),
             any_dropped: AtomicBool::new(false),

@@ -15,7 +15,7 @@
 //! **Data and shared state.** A value is stored under its key and commit timestamp (`format`) in one of the
 //! `keyspaces`. The store's own metadata is unversioned (`meta`). `oracle` allocates timestamps.
 //! `transactions` tracks active transactions and their locks, which `locking` acquires.
-//! `twophase::index` tracks prewrite locks.
+//! `twophase::index` tracks prewrite locks, and `change_times` the last change of each partition.
 //! `core` holds the state that all modules share.
 //!
 //! **fjall's internals.** [`ilmenite_fjall_internals`] contains all code that depends on fjall's private file
@@ -76,6 +76,7 @@
 pub mod twophase;
 
 mod change_feed;
+mod change_times;
 mod cleanup_ledger;
 mod commit;
 mod compaction;

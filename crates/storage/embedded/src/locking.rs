@@ -1,19 +1,19 @@
 //! Implements `Store::lock` and `Store::lock_range`, which combine the lock table with the stored versions.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ahash::AHashSet;
 use bytes::Bytes;
 use ilmenite_store::{
     DeadlockCost, Error, GapWait, KeyRange, KvBatch, LockKind, LockRequest, LockedKeys, RangeLockRequest,
-    Result, ScanOptions, Store, Timestamp,
+    Result, ScanOptions, Store, Timestamp, WriteBlock,
 };
 
 use crate::core::Core;
-use crate::key_gap::KeyGapCache;
 use crate::metrics::count_conflict;
 use crate::store::EmbeddedStore;
-use crate::{format, read, staged};
+use crate::{format, lookup, read, staged};
 
 /// The maximum number of times that a range request finds new overlaps with other transactions' ranges.
 const RANGE_ATTEMPTS: usize = 10_000;
@@ -37,40 +37,65 @@ pub(crate) async fn lock_keys(core: &Core, mut request: LockRequest) -> Result<L
     let (keys, for_update_ts) = (&request.keys, request.for_update_ts);
     // The range cache does not contain the transaction's staged writes.
     let uses_cache = !view.times.has_own();
-    let (mut values, mut existing) = (Vec::with_capacity(keys.len()), Vec::new());
-    let mut gap = KeyGapCache::for_keys(keys.len());
-    let mut conflict = None;
-    for key in keys {
-        if uses_cache && let Some(value) = read::get_unchanged(keyspaces, key, for_update_ts) {
-            existing.extend(value.is_some().then_some(key));
-            values.push(value);
-            continue;
-        }
-        let newest = match gap.has(keyspaces, &view, key)? {
-            true => None,
-            false => read::newest(keyspaces, &view, key, Timestamp::MAX)?,
-        };
-        if let Some(version) = &newest
-            && version.ts > for_update_ts
-            && conflict.is_none()
+    let (mut values, mut existing, mut missed) = (vec![None; keys.len()], Vec::new(), Vec::new());
+    for (at, key) in keys.iter().enumerate() {
+        match uses_cache
+            .then(|| read::get_unchanged(keyspaces, key, for_update_ts))
+            .flatten()
         {
-            let found = Error::WriteConflict {
-                key: key.to_vec(),
-                start_ts: for_update_ts,
-                conflict_ts: version.ts,
-            };
-            count_conflict(&found);
-            if !request.keep_on_conflict {
-                return Err(found);
+            Some(value) => {
+                existing.extend(value.is_some().then_some(key));
+                values[at] = value;
             }
-            conflict = Some(found);
+            None => missed.push(at),
         }
-        existing.extend(newest.is_some().then_some(key));
-        values.push(newest.and_then(|version| version.value));
+    }
+    // The first key in the request's order that has a newer version, and that version's timestamp.
+    let mut newer: Option<(usize, Timestamp)> = None;
+    let wanted = Vec::from_iter(missed.iter().map(|at| &keys[*at]));
+    lookup::for_each_version((keyspaces, &view), &wanted, Timestamp::MAX, |at, ts, value| {
+        if ts > for_update_ts && newer.is_none_or(|(first, _)| at < first) {
+            newer = Some((at, ts));
+        }
+        existing.push(wanted[at]);
+        values[missed[at]] = value.map(Bytes::copy_from_slice);
+        true
+    })?;
+    let conflict = newer.map(|(at, conflict_ts)| Error::WriteConflict {
+        key: wanted[at].to_vec(),
+        start_ts: for_update_ts,
+        conflict_ts,
+    });
+    conflict.iter().for_each(count_conflict);
+    if let Some(conflict) = conflict.as_ref().filter(|_| !request.keep_on_conflict) {
+        return Err(conflict.clone());
     }
     locks.set_existing(&existing);
     let acquired = taken.keep();
     conflict.map_or(Ok(LockedKeys { values, acquired }), Err)
+}
+
+/// Implements `RunSupport::try_lock_blocks`. The locks on the keys' rows have already waited for any staged write, and
+/// `are_absent` finds those of new keys.
+pub(crate) fn try_lock_blocks(core: &Core, start_ts: Timestamp, blocks: &[Arc<WriteBlock>]) -> bool {
+    let is_valid = |block: &Arc<WriteBlock>| {
+        core.keyspaces.partition_of(block.key(0)) == block.prefix()
+            && block.bytes() <= format::MAX_VALUE_BYTES
+            && block.keys().all(|key| format::check_key(key).is_ok())
+    };
+    blocks.iter().all(is_valid) && core.transactions.locks.try_lock_blocks(start_ts, blocks)
+}
+
+/// Implements `RunSupport::are_absent`.
+pub(crate) fn are_absent(core: &Core, start_ts: Timestamp, keys: &[&[u8]]) -> Result<bool> {
+    core.check_open()?;
+    let view = core.keyspaces.view_of(start_ts);
+    let mut are_absent = staged::find_holder(core, &view, keys)?.is_none();
+    lookup::for_each_version((&core.keyspaces, &view), keys, Timestamp::MAX, |_, _, value| {
+        are_absent &= value.is_none();
+        are_absent
+    })?;
+    Ok(are_absent)
 }
 
 pub(crate) async fn lock_range(

@@ -11,15 +11,17 @@ use crate::delta::ValueReader;
 use crate::entries::EntryIter;
 use crate::format;
 use crate::keyspaces::{Keyspaces, VersionedKeyspace};
+use crate::read;
 use crate::staged::View;
 use ilmenite_fjall_internals::sst::{ReadBounds, RowCopyOptions};
+use ilmenite_store::key_order::order;
 use ilmenite_store::{KeyRange, KvBatch, Result, Timestamp, prefix_end};
 
 /// A forward-only reader of one partition's rows at a timestamp.
-pub(crate) struct Lookup<'c> {
+struct Lookup<'c> {
     keyspaces: &'c Keyspaces,
     keyspace: Arc<VersionedKeyspace>,
-    view: View,
+    view: &'c View,
     iter: EntryIter,
     ts: Timestamp,
     seek_after_entries: u32,
@@ -29,6 +31,9 @@ pub(crate) struct Lookup<'c> {
     /// The buffer into which deltas are expanded.
     value: Vec<u8>,
 }
+
+/// The commit timestamp of a version, and its value unless it is a delete marker.
+type BorrowedVersion<'v> = (Timestamp, Option<&'v [u8]>);
 
 /// The reason why reading a range stopped.
 #[derive(PartialEq, Eq)]
@@ -42,21 +47,21 @@ impl<'c> Lookup<'c> {
     /// Opens a reader for keys from `first` onwards. Returns `None` if `first` is not in the keyspace of an
     /// existing table or index. `is_long` marks a long read, which must not evict other blocks from the block
     /// cache.
-    pub(crate) fn open(core: &'c Core, first: &[u8], ts: Timestamp, is_long: bool) -> Result<Option<Self>> {
-        let keyspaces = &core.keyspaces;
+    fn open(
+        (keyspaces, view): (&'c Keyspaces, &'c View),
+        first: &[u8],
+        ts: Timestamp,
+        is_long: bool,
+    ) -> Result<Option<Self>> {
         let prefix = keyspaces.partition_of(first);
-        let view = keyspaces.view();
-        let Some(keyspace) = keyspaces.lookup_in(&view, prefix).filter(|of| !of.is_default()) else {
+        let Some(keyspace) = keyspaces.lookup_in(view, prefix).filter(|of| !of.is_default()) else {
             return Ok(None);
         };
-        // Check the safe point after taking the snapshot, because garbage collection cannot remove versions
-        // from an open snapshot.
-        core.gc.check_readable(ts)?;
         let reach = ReadBounds {
             is_long,
             ..ReadBounds::onward(&first[prefix.len()..])
         };
-        let iter = EntryIter::open(keyspaces, &view, &keyspace, reach).map_err(|e| keyspace.read_error(e))?;
+        let iter = EntryIter::open(keyspaces, view, &keyspace, reach).map_err(|e| keyspace.read_error(e))?;
         Ok(Some(Lookup {
             keyspaces,
             keyspace,
@@ -80,23 +85,27 @@ impl<'c> Lookup<'c> {
             .map_err(|e| self.keyspace.read_error(e))
     }
 
-    /// Returns the value of `key`. The key must be in the partition and greater than all previously requested
-    /// keys.
-    pub(crate) fn get(&mut self, key: &[u8]) -> Result<Option<&[u8]>> {
+    /// Returns the visible version of `key`, if it has one. The key must be in
+    /// the partition, and must not be less than an earlier requested key.
+    fn get(&mut self, key: &[u8]) -> Result<Option<BorrowedVersion<'_>>> {
         let stored = &key[self.keyspace.prefix.len()..];
         self.go_to(stored, self.view.times.newest_place(self.ts))?;
-        while let Some((entry, raw)) = self.iter.next().map_err(|e| self.keyspace.read_error(e))? {
+        let commit_ts = loop {
+            let Some((entry, raw)) = self.iter.next().map_err(|e| self.keyspace.read_error(e))? else {
+                return Ok(None);
+            };
             match format::split(entry) {
                 Some((key, _)) if key != stored => return Ok(None),
-                Some((_, ts)) if !self.view.times.sees(ts, self.ts) || format::is_lock_record(raw) => {}
-                Some(_) => break,
+                Some((_, ts)) => match self.view.times.of(ts) {
+                    Some(ts) if ts <= self.ts && !format::is_lock_record(raw) => break ts,
+                    _ => {}
+                },
                 None => return Err(self.keyspace.damaged("an entry is not a valid MVCC version")),
             }
-        }
-        let Some((_, raw)) = self.iter.entry() else {
-            return Ok(None);
         };
-        ValueReader::new(self.keyspaces, &self.view, &self.keyspace).decode(stored, raw, &mut self.value)
+        let raw = self.iter.entry().map_or(&[][..], |(_, raw)| raw);
+        let values = ValueReader::new(self.keyspaces, self.view, &self.keyspace);
+        Ok(Some((commit_ts, values.decode(stored, raw, &mut self.value)?)))
     }
 
     /// Reads the rows from `start` to `end` until the batch holds `batch_bytes` bytes, or only the first row
@@ -138,7 +147,7 @@ impl<'c> Lookup<'c> {
             if format::is_lock_record(raw) {
                 continue;
             }
-            let values = ValueReader::new(self.keyspaces, &self.view, &self.keyspace);
+            let values = ValueReader::new(self.keyspaces, self.view, &self.keyspace);
             let value = values.decode(key, raw, &mut self.value)?;
             passed = 0;
             decided = true;
@@ -202,7 +211,11 @@ pub(crate) fn read_ranges(
     if prefix.is_empty() || count < core.keyspaces.thresholds.min_lookups {
         return Ok(false);
     }
-    let Some(mut lookup) = Lookup::open(core, &first.start, ts, true)? else {
+    let view = core.keyspaces.view();
+    // Check the safe point after taking the snapshot, because garbage collection cannot remove versions
+    // from an open snapshot.
+    core.gc.check_readable(ts)?;
+    let Some(mut lookup) = Lookup::open((&core.keyspaces, &view), &first.start, ts, true)? else {
         return Ok(false);
     };
     while count > 0
@@ -210,7 +223,7 @@ pub(crate) fn read_ranges(
         && let Some(range) = ranges.front_mut()
     {
         if range.is_point() {
-            if let Some(value) = lookup.get(&range.start)? {
+            if let Some((_, Some(value))) = lookup.get(&range.start)? {
                 batch.push(&range.start, value);
             }
         } else {
@@ -226,42 +239,40 @@ pub(crate) fn read_ranges(
     Ok(true)
 }
 
-/// Implements `Store::batch_get` with a single forward iterator. Returns `None` if the keys are too few or
-/// are not all in one existing partition.
-///
-/// Subtracts the size of the values from `budget`. If that reaches zero, the result is incomplete.
-pub(crate) fn batch_get(
-    core: &Core,
-    keys: &[Bytes],
+/// Calls `visit` for each of the `keys` that has a version at `ts`, with the key's position, the version's commit
+/// timestamp and its value, until `visit` returns `false`. The calls are in key order.
+pub(crate) fn for_each_version<K: AsRef<[u8]>>(
+    (keyspaces, view): (&Keyspaces, &View),
+    keys: &[K],
     ts: Timestamp,
-    budget: &mut usize,
-) -> Result<Option<Vec<Option<Bytes>>>> {
-    let mut order: Vec<u32> = (0..keys.len() as u32).collect();
-    order.sort_unstable_by(|a, b| keys[*a as usize].cmp(&keys[*b as usize]));
-    let (Some(first), Some(last)) = (order.first(), order.last()) else {
-        return Ok(None);
-    };
-    let (first, last) = (&keys[*first as usize], &keys[*last as usize]);
-    let prefix = core.keyspaces.partition_of(first);
-    if keys.len() < core.keyspaces.thresholds.min_lookups || prefix.is_empty() || !last.starts_with(prefix) {
-        return Ok(None);
-    }
-    let Some(mut lookup) = Lookup::open(core, first, ts, false)? else {
-        return Ok(None);
-    };
-    let mut values: Vec<Option<Bytes>> = vec![None; keys.len()];
-    let mut before: Option<usize> = None;
-    for at in order {
-        let at = at as usize;
-        values[at] = match before.filter(|before| keys[*before] == keys[at]) {
-            Some(before) => values[before].clone(),
-            None => lookup.get(&keys[at])?.map(Bytes::copy_from_slice),
-        };
-        *budget = budget.saturating_sub(values[at].as_ref().map_or(0, Bytes::len));
-        if *budget == 0 {
-            break;
+    mut visit: impl FnMut(usize, Timestamp, Option<&[u8]>) -> bool,
+) -> Result<()> {
+    let key = |at: &usize| keys[*at].as_ref();
+    let mut positions = Vec::from_iter(0..keys.len());
+    positions.sort_unstable_by(|a, b| order(key(a), key(b)));
+    let mut rest = &positions[..];
+    while let Some(first) = rest.first().map(key) {
+        let prefix = keyspaces.partition_of(first);
+        let count = rest.partition_point(|at| !prefix.is_empty() && key(at).starts_with(prefix));
+        let same = &rest[..count.max(1)];
+        rest = &rest[same.len()..];
+        if same.len() < keyspaces.thresholds.min_lookups || prefix.is_empty() {
+            for at in same {
+                if let Some(version) = read::newest(keyspaces, view, key(at), ts)?
+                    && !visit(*at, version.ts, version.value.as_deref())
+                {
+                    return Ok(());
+                }
+            }
+        } else if let Some(mut lookup) = Lookup::open((keyspaces, view), first, ts, false)? {
+            for at in same {
+                if let Some((commit_ts, value)) = lookup.get(key(at))?
+                    && !visit(*at, commit_ts, value)
+                {
+                    return Ok(());
+                }
+            }
         }
-        before = Some(at);
     }
-    Ok(Some(values))
+    Ok(())
 }

@@ -23,7 +23,7 @@ use ilmenite_base::off_the_runtime;
 use ilmenite_fjall_internals::hidden_api::{self, memtable_bytes};
 use ilmenite_fjall_internals::layout::JOURNAL_BYTES;
 use ilmenite_fjall_internals::obsolete_ssts::{ObsoleteSsts, free_written};
-use ilmenite_store::{Mutation, Result, Timestamp};
+use ilmenite_store::{Result, Timestamp};
 
 const LARGE_COMMIT_BYTES: usize = 256 << 10;
 /// The maximum number of unflushed sealed memtables that a keyspace may have before a large commit waits.
@@ -52,20 +52,20 @@ const REST_SHARE: u64 = 8;
 
 /// Applies backpressure before a large commit of `bytes` bytes: seals full memtables and waits for pending
 /// flushes. `check_open` ends the wait if the store is closed.
-pub(crate) async fn apply_backpressure(
+pub(crate) async fn apply_backpressure<'k>(
     keyspaces: &Keyspaces,
     bytes: usize,
-    mutations: &[Mutation],
+    keys: impl Iterator<Item = &'k [u8]>,
     check_open: impl Fn() -> Result<()>,
 ) -> Result<()> {
     if bytes < LARGE_COMMIT_BYTES {
         return Ok(());
     }
-    let of_one =
-        |a: &Mutation, b: &Mutation| keyspaces.partition_of(&a.key) == keyspaces.partition_of(&b.key);
+    let mut prefixes = Vec::from_iter(keys.map(|key| keyspaces.partition_of(key)));
+    prefixes.dedup();
     let mut pauses = 0..PAUSES;
-    for of in mutations.chunk_by(of_one) {
-        let Some(keyspace) = keyspaces.lookup(keyspaces.partition_of(&of[0].key)) else {
+    for prefix in prefixes {
+        let Some(keyspace) = keyspaces.lookup(prefix) else {
             continue;
         };
         if memtable_bytes(&keyspace.inner) > keyspaces.memtable_bytes {

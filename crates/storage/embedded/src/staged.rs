@@ -1,7 +1,7 @@
 //! Staged writes for transactions that are too large for memory. Such a transaction stores its writes in
 //! fjall before it commits.
 //!
-//! The transaction writes in *pieces* (`write`). Each piece is a set of versions at its own timestamp, which
+//! The transaction writes in *pieces* (`write`, `piece`). Each piece is a set of versions at its own timestamp, which
 //! is allocated after the transaction has locked the piece's keys. This module tracks the piece timestamps. A
 //! reader resolves each version's timestamp through `CommitTimes`: a piece is invisible while its transaction
 //! is active, and afterwards it is visible from the transaction's commit timestamp. A commit therefore writes
@@ -21,6 +21,7 @@
 
 pub(crate) mod pending;
 mod pending_state;
+mod piece;
 mod read_back;
 mod rows;
 mod wait;
@@ -39,7 +40,7 @@ use ilmenite_store::Timestamp;
 
 pub(crate) use pending_state::PendingIngestTable;
 pub(crate) use rows::{StagedCommit, forget, load};
-pub(crate) use wait::{first_staged, lock};
+pub(crate) use wait::{find_holder, first_staged, lock};
 pub(crate) use write::EmbeddedStage;
 
 /// The status of a transaction that has stored some of its writes (its pieces) before committing.

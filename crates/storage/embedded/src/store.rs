@@ -16,7 +16,6 @@ use crate::directory_format;
 use crate::gc::GcHoldRow;
 use crate::gc_holds;
 use crate::ingest::EmbeddedIngest;
-use crate::key_gap::KeyGapCache;
 use crate::locking;
 use crate::lookup;
 use crate::maintenance::collect_garbage;
@@ -26,13 +25,14 @@ use crate::options::EmbeddedOptions;
 use crate::read;
 use crate::regions::regions;
 use crate::scan::{EmbeddedScan, RenewedScan};
-use crate::staged::{EmbeddedStage, View};
+use crate::staged::EmbeddedStage;
 use ilmenite_fjall_internals::hidden_api;
 use ilmenite_fjall_internals::sst::seal_long_memtables;
 use ilmenite_store::cluster_version::{self, StandbyReports, StoreVersions};
 use ilmenite_store::{
     ChangeFeed, ChangeFeedRequest, CommitRequest, Error, GcHold, Ingest, KeyRange, KvBatch, LockRequest,
-    LockedKeys, RangeLockRequest, Region, Result, Scan, ScanOptions, StagedWrites, Store, Timestamp,
+    LockedKeys, RangeLockRequest, Region, Result, RunSupport, Scan, ScanOptions, StagedWrites, Store,
+    Timestamp, WriteBlock, WriteRun,
 };
 
 /// The number of keys above which `batch_get` tries a batched lookup without consulting the range cache
@@ -77,62 +77,73 @@ impl EmbeddedStore {
     fn values(&self, keys: &[Bytes], ts: Timestamp, budget: &mut usize) -> Result<Vec<Option<Bytes>>> {
         let Core { keyspaces, .. } = &*self.core;
         self.core.check_open()?;
-        // A large set of keys is unlikely to be entirely in the range cache.
-        let many = keys.len() > MANY_KEYS;
-        if many && let Some(values) = lookup::batch_get(&self.core, keys, ts, budget)? {
+        self.core.gc.check_readable(ts)?;
+        let (mut values, mut missed) = (vec![None; keys.len()], Vec::new());
+        for (at, key) in keys.iter().enumerate() {
+            // A large set of keys is unlikely to be entirely in the range cache.
+            match (keys.len() <= MANY_KEYS)
+                .then(|| read::get_cached(keyspaces, key, ts))
+                .flatten()
+            {
+                Some(value) => values[at] = value,
+                None => missed.push(at),
+            }
+        }
+        if missed.is_empty() {
             return Ok(values);
         }
-        let mut values = Vec::with_capacity(keys.len());
-        let mut missed = Vec::new();
+        let view = keyspaces.view();
         self.core.gc.check_readable(ts)?;
-        for (at, key) in keys.iter().enumerate() {
-            let cached = read::get_cached(keyspaces, key, ts);
-            if cached.is_none() {
-                missed.push(at);
-            }
-            values.push(cached.flatten());
-        }
-        if missed.len() >= keyspaces.thresholds.min_lookups && !many {
-            let wanted: Vec<Bytes> = missed.iter().map(|at| keys[*at].clone()).collect();
-            if let Some(found) = lookup::batch_get(&self.core, &wanted, ts, budget)? {
-                for (at, value) in missed.into_iter().zip(found) {
-                    values[at] = value;
+        let mut keep = |at: usize, value: Option<Bytes>| {
+            *budget = budget.saturating_sub(value.as_ref().map_or(0, Bytes::len));
+            values[at] = value;
+            *budget > 0
+        };
+        if missed.len() < keyspaces.thresholds.min_lookups {
+            // These reads also fill the range cache.
+            for at in missed {
+                if !keep(at, read::get(keyspaces, &view, &keys[at], ts)?) {
+                    break;
                 }
-                return Ok(values);
             }
-        }
-        let (mut view, mut gap) = (None, KeyGapCache::for_keys(missed.len()));
-        for at in missed {
-            values[at] = self.value(&mut view, &mut gap, &keys[at], ts)?;
-            *budget = budget.saturating_sub(values[at].as_ref().map_or(0, Bytes::len));
-            if *budget == 0 {
-                break;
-            }
+        } else {
+            let wanted = Vec::from_iter(missed.iter().map(|at| &keys[*at]));
+            let visit =
+                |at: usize, _, value: Option<&[u8]>| keep(missed[at], value.map(Bytes::copy_from_slice));
+            lookup::for_each_version((keyspaces, &view), &wanted, ts, visit)?;
         }
         Ok(values)
     }
 
-    /// Returns the value of `key` at `ts`. The snapshot in `view` is created at the first cache miss and
-    /// reused for later keys.
-    fn value(
-        &self,
-        view: &mut Option<View>,
-        gap: &mut KeyGapCache,
-        key: &[u8],
-        ts: Timestamp,
-    ) -> Result<Option<Bytes>> {
-        let Core { keyspaces, gc, .. } = &*self.core;
+    async fn commit_with(&self, mut request: CommitRequest, runs: Vec<WriteRun>) -> Result<Timestamp> {
         self.core.check_open()?;
-        gc.check_readable(ts)?;
-        if let Some(value) = read::get_cached(keyspaces, key, ts) {
-            return Ok(value);
+        let reads = std::mem::take(&mut request.reads);
+        let watch = (!reads.is_empty()).then(|| self.core.transactions.watches.watch(reads));
+        if let Some(watch) = &watch {
+            let now = self.core.oracle.timestamp()?;
+            let validated = Box::pin(ilmenite_store::validate_reads(self, watch.reads(), now)).await;
+            validated.inspect_err(count_conflict)?;
         }
-        let view = view.get_or_insert_with(|| keyspaces.view());
-        gc.check_readable(ts)?;
-        if gap.has(keyspaces, view, key)? {
-            return Ok(None);
-        }
-        read::get(keyspaces, view, key, ts)
+        commit::commit(&self.core, request, runs, watch).await
+    }
+}
+
+#[boxed_async]
+impl RunSupport for EmbeddedStore {
+    fn try_lock_blocks(&self, start_ts: Timestamp, blocks: &[Arc<WriteBlock>]) -> bool {
+        locking::try_lock_blocks(&self.core, start_ts, blocks)
+    }
+
+    fn keep_locked_runs(&self, start_ts: Timestamp, runs: Vec<WriteRun>) {
+        self.core.transactions.locks.keep_runs(start_ts, runs);
+    }
+
+    fn are_absent(&self, start_ts: Timestamp, keys: &[&[u8]]) -> Result<bool> {
+        locking::are_absent(&self.core, start_ts, keys)
+    }
+
+    async fn commit_runs(&self, request: CommitRequest, runs: Vec<WriteRun>) -> Result<Timestamp> {
+        self.commit_with(request, runs).await
     }
 }
 
@@ -161,7 +172,15 @@ impl Store for EmbeddedStore {
     }
 
     async fn get(&self, key: &[u8], ts: Timestamp) -> Result<Option<Bytes>> {
-        self.value(&mut None, &mut KeyGapCache::for_keys(1), key, ts)
+        let Core { keyspaces, gc, .. } = &*self.core;
+        self.core.check_open()?;
+        gc.check_readable(ts)?;
+        if let Some(value) = read::get_cached(keyspaces, key, ts) {
+            return Ok(value);
+        }
+        let view = keyspaces.view();
+        gc.check_readable(ts)?;
+        read::get(keyspaces, &view, key, ts)
     }
 
     async fn batch_get(&self, keys: &[Bytes], ts: Timestamp) -> Result<Vec<Option<Bytes>>> {
@@ -261,16 +280,17 @@ impl Store for EmbeddedStore {
         Some(Box::new(EmbeddedStage::new(self.core.clone(), start_ts)))
     }
 
-    async fn commit(&self, mut request: CommitRequest) -> Result<Timestamp> {
-        self.core.check_open()?;
-        let reads = std::mem::take(&mut request.reads);
-        let watch = (!reads.is_empty()).then(|| self.core.transactions.watches.watch(reads));
-        if let Some(watch) = &watch {
-            let now = self.core.oracle.timestamp()?;
-            let validated = Box::pin(ilmenite_store::validate_reads(self, watch.reads(), now)).await;
-            validated.inspect_err(count_conflict)?;
-        }
-        commit::commit(&self.core, request, watch).await
+    fn run_support(&self) -> Option<&dyn RunSupport> {
+        Some(self)
+    }
+
+    fn is_unchanged_since(&self, key: &[u8], ts: Timestamp) -> bool {
+        let keyspaces = &self.core.keyspaces;
+        keyspaces.change_times.last(keyspaces.partition_of(key)) <= ts
+    }
+
+    async fn commit(&self, request: CommitRequest) -> Result<Timestamp> {
+        self.commit_with(request, Vec::new()).await
     }
 
     async fn regions(&self, range: &KeyRange) -> Result<Vec<Region>> {

@@ -24,6 +24,7 @@ mod model;
 mod old_versions;
 mod pending;
 mod range_locks;
+mod runs;
 mod salvage;
 mod shared;
 mod staged;

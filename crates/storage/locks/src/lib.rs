@@ -8,6 +8,7 @@
 //!   transaction that already has a lock on the key does not queue behind them.
 //! - `ranges` holds the range locks, by index. A request for a range never waits. It reports the first
 //!   blocking key instead, so every wait is for one key.
+//! - `runs` holds the locks of large batches of writes. A request for a batch never waits either.
 //! - `key_list` lists a transaction's keys, and finds those in a range.
 //! - `deadlock` searches the wait-for graph and chooses victims. A commit never waits for a transaction's
 //!   lock, so only lock requests can be part of a cycle.
@@ -18,6 +19,7 @@ mod guards;
 mod key_list;
 mod metrics;
 mod ranges;
+mod runs;
 mod state;
 mod table;
 

@@ -157,7 +157,14 @@ impl State {
                 range: KeyRange::point(&key[..]),
             });
         };
-        let mut first: Option<&Bytes> = None;
+        let foreign_runs = self.runs.around(&range.start).filter(|(txn, _)| *txn != start_ts);
+        let in_runs = foreign_runs.filter_map(|(_, run)| run.first_in(range, request.reverse));
+        let in_runs = if request.reverse {
+            in_runs.max()
+        } else {
+            in_runs.min()
+        };
+        let mut first = in_runs.as_ref();
         for (owner, owned) in self.owners.iter().filter(|(owner, _)| owner.txn != start_ts) {
             for key in owned.keys.within(range) {
                 if first.is_some_and(|first| (key < first) == request.reverse) {

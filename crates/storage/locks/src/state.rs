@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 
 use crate::key_list::KeyList;
 use crate::ranges::RangeLocks;
+use crate::runs::RunLocks;
 
 /// The approximate memory overhead of a lock, in addition to its key.
 pub(crate) const LOCK_OVERHEAD_BYTES: usize = 160;
@@ -72,6 +73,7 @@ pub(crate) struct State {
     pub keys: AHashMap<Bytes, KeyLock>,
     pub owners: AHashMap<Owner, OwnedLocks>,
     pub ranges: RangeLocks,
+    pub runs: RunLocks,
     /// The waiters of each key, by ascending id.
     pub queues: BTreeMap<Bytes, VecDeque<Waiter>>,
     /// The key of each waiter, by transaction and id.
@@ -102,6 +104,10 @@ impl State {
         id: u64,
     ) -> SmallVec<Owner, 1> {
         let (mut found, mut is_holder) = (SmallVec::new(), false);
+        if let Some(holder) = self.runs.holder(key) {
+            found.extend((holder != txn).then_some(Owner::of(holder)));
+            return found;
+        }
         if let Some(lock) = self.keys.get(key) {
             is_holder = lock.holders.contains(&Owner::of(txn));
             if is_holder && (lock.is_exclusive || kind.is_shared()) {

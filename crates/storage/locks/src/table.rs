@@ -6,7 +6,8 @@ use std::time::Instant;
 use ahash::AHashSet;
 use bytes::Bytes;
 use ilmenite_store::{
-    DeadlockCost, Error, KeyRange, LockKind, LockRequest, LockWait, RangeLockRequest, Result, Timestamp,
+    DeadlockCost, Error, KeyRange, LockKind, LockRequest, LockWait, RangeLockRequest, Result, RunMerge,
+    Timestamp,
 };
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
@@ -72,6 +73,7 @@ impl LockTable {
             keys: Default::default(),
             owners: Default::default(),
             ranges: RangeLocks::new(prefix_len),
+            runs: Default::default(),
             queues: Default::default(),
             waiting: Default::default(),
             last_id: 0,
@@ -84,10 +86,10 @@ impl LockTable {
         }
     }
 
-    /// Returns the number of locked keys and ranges.
+    /// Returns the number of locked keys, ranges and runs.
     pub fn count(&self) -> usize {
         let state = self.state.lock();
-        state.keys.len() + state.ranges.len()
+        state.keys.len() + state.ranges.len() + state.runs.len()
     }
 
     /// Locks all the keys in the given order, or none of them. Returns a guard for the newly acquired locks.
@@ -230,10 +232,11 @@ impl LockTable {
     pub fn locks_in(&self, range: &KeyRange) -> (Vec<Bytes>, Vec<Overlap>) {
         let state = self.state.lock();
         let listed = state.owners.values().flat_map(|owned| owned.keys.within(range));
-        let keys = listed
-            .filter(|key| state.keys.contains_key(*key))
-            .cloned()
-            .collect();
+        let mut keys = Vec::from_iter(listed.filter(|key| state.keys.contains_key(*key)).cloned());
+        for (_, run) in state.runs.around(&range.start) {
+            let mut within = RunMerge::new([run], range, false);
+            keys.extend(std::iter::from_fn(|| Some(within.next_change()?.0)));
+        }
         (
             keys,
             state.ranges.overlaps(Timestamp::ZERO, range, LockKind::Exclusive),
@@ -259,8 +262,9 @@ impl LockTable {
 
     pub(crate) fn release_all(&self, owner: Owner) {
         let mut state = self.state.lock();
+        let runs = (!owner.is_commit()).then(|| state.replace_runs(owner.txn, Vec::new()));
         let Some(owned) = state.owners.remove(&owner) else {
-            return;
+            return drop((state, runs));
         };
         state.bytes -= owned.bytes;
         for prefix in &owned.partitions {
@@ -272,7 +276,7 @@ impl LockTable {
                 state.wake(key);
             }
         }
-        // Free the keys outside the mutex.
+        // Free the keys and runs outside the mutex.
         drop(state);
     }
 

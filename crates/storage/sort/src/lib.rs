@@ -35,7 +35,6 @@ mod duplicates;
 mod error;
 pub mod format;
 mod key_sample;
-mod loser_tree;
 mod memory_plan;
 mod merge;
 mod metrics;

@@ -12,11 +12,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::duplicates::{DuplicateFilter, DuplicatePolicy, Duplicates};
 use crate::error::{Error, Result};
-use crate::loser_tree::LoserTree;
 use crate::memory_plan::{ReadOptions, RunShape};
 use crate::reader::RunReader;
 use crate::run::{RunMeta, overlap_in};
 use crate::sorter::CANCEL_CHECK_ENTRIES;
+use ilmenite_base::LoserTree;
 
 /// The maximum number of runs that a merge opens concurrently.
 const MAX_OPENING: usize = 32;

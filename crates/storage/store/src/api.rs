@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use ilmenite_base::json_codec;
 use ilmenite_boxed_async::boxed_async;
 use serde::{Deserialize, Serialize};
@@ -17,7 +18,7 @@ use crate::cluster_version::{StandbyReports, StoreVersions};
 use crate::{
     ChangeFeed, ChangeFeedRequest, Coprocessor, Error, FallibleIter, KvBatch, LockKind, LockRequest,
     LockedKeys, PendingIngests, RangeLockRequest, RangeRead, RangeSize, Region, RegionSplit, Result,
-    SpillSupport,
+    RunSupport, SpillSupport, WriteRun,
 };
 
 /// The space beyond [`Store::max_row_bytes`] that is reserved for the values which a row retains for an undo.
@@ -314,6 +315,14 @@ pub trait StagedWrites: Send + Sync {
     /// back.
     async fn write(&mut self, mutations: Vec<Mutation>) -> Result<Vec<Mutation>>;
 
+    /// Begins to stage locked runs, which are ordered as for `RunSupport::commit_runs`. It counts as one call of
+    /// `write`. The work continues in the background, and the returned future reports its end. No other writes may
+    /// be staged before then. Dropping the future cancels the work.
+    async fn begin_runs(&mut self, runs: Vec<WriteRun>) -> Result<BoxFuture<'static, Result<()>>>;
+
+    /// Releases the transaction's locks on single keys of staged runs, except those from `keep_locks`.
+    fn release_staged_keys(&self, runs: &[WriteRun]);
+
     /// Preserves the locks on these keys when the keys are staged later, so that they are still held if those
     /// writes are undone.
     fn keep_locks(&mut self, keys: &[Bytes]);
@@ -555,6 +564,17 @@ pub trait Store: Send + Sync + 'static {
     /// one.
     fn stage(&self, _start_ts: Timestamp) -> Option<Box<dyn StagedWrites>> {
         None
+    }
+
+    /// Returns the interface for writes in sorted runs, if the engine has one. Such an engine can also `stage`.
+    fn run_support(&self) -> Option<&dyn RunSupport> {
+        None
+    }
+
+    /// Returns `true` only if no commit after `ts` has changed the table or index of `key`, apart from those that
+    /// still hold their locks. An engine need not know.
+    fn is_unchanged_since(&self, _key: &[u8], _ts: Timestamp) -> bool {
+        false
     }
 
     /// Returns the interface for large transactions that spill to the node's disk, if the engine uses that

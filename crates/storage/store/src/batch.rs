@@ -45,6 +45,18 @@ impl KvBatch {
             .push((start as u32, mid as u32, self.data.len() as u32));
     }
 
+    /// Appends a pair whose value is `tag` followed by `rest`.
+    #[inline]
+    pub fn push_tagged(&mut self, key: &[u8], tag: u8, rest: &[u8]) {
+        let start = self.data.len();
+        debug_assert!(start + key.len() + rest.len() < u32::MAX as usize);
+        self.data.extend_from_slice(key);
+        self.data.push(tag);
+        self.data.extend_from_slice(rest);
+        self.entries
+            .push((start as u32, (start + key.len()) as u32, self.data.len() as u32));
+    }
+
     /// Appends a pair whose key is `prefix` followed by `rest`.
     #[inline]
     pub fn push_prefixed(&mut self, prefix: &[u8], rest: &[u8], value: &[u8]) {

@@ -5,6 +5,7 @@
 //!   [`Coprocessor`].
 //! - [`Transaction`] provides buffered writes, locks and savepoints over any engine. Its [`Locker`] lets
 //!   scans take locks while the statement writes.
+//! - [`WriteRun`] holds the writes of many rows in key order, and is its own lock.
 //! - [`ChangeFeed`] streams committed changes in commit order.
 //! - [`SpillDir`] holds the node's temporary files, including those of large transactions.
 //! - [`ReadLog`] records what a transaction reads, and [`validate_reads`] checks it at the commit.
@@ -25,6 +26,7 @@ mod coprocessor;
 mod digest;
 mod error;
 pub mod format;
+mod key_filter;
 pub mod key_order;
 mod lock;
 pub mod lock_records;
@@ -38,6 +40,7 @@ mod spill;
 mod standby;
 mod txn;
 mod validation;
+mod write_run;
 
 pub use api::*;
 pub use batch::KvBatch;
@@ -50,6 +53,7 @@ pub use coprocessor::{
 };
 pub use digest::{EntryDigest, entry_hash};
 pub use error::{Error, Result};
+pub use key_filter::{KeyFilter, KeyHash};
 pub use lock::{
     DeadlockCost, GapWait, LockKind, LockObserver, LockRequest, LockWait, LockedKeys, RangeLockRequest,
 };
@@ -66,3 +70,4 @@ pub use txn::{
     CommitOptions, LockBatch, Locker, ReadMark, Savepoint, SuspendedStatement, Transaction, TxnMode, run_txn,
 };
 pub use validation::{RangeRead, RowPredicate, SnapshotSource, validate_reads};
+pub use write_run::{BlockWrite, LockedBlocks, RunMerge, RunSupport, WriteBlock, WriteKind, WriteRun};

@@ -11,7 +11,6 @@ mod block;
 mod commit;
 mod directory;
 mod join;
-mod key_filter;
 mod locks;
 mod run;
 mod run_set;

@@ -1,4 +1,5 @@
-//! Engine-independent transactions: a write buffer over a snapshot, with savepoints. A transaction that
+//! Engine-independent transactions: a write buffer over a snapshot, with savepoints. The buffer is a map of single
+//! writes, above the sorted `runs` of large batches. A transaction that
 //! outgrows its buffer moves its writes into the store (`staging`) or to the node's disk (`spilling`),
 //! depending on the engine.
 
@@ -11,6 +12,7 @@ mod merged_scan;
 mod nesting;
 mod point_reads;
 mod read_checks;
+mod runs;
 mod snapshot_corrections;
 mod spilling;
 mod staging;
@@ -39,6 +41,7 @@ pub use locker::Locker;
 pub use nesting::{ReadMark, SuspendedStatement};
 
 use crate::spill::{RunSet, Write};
+use crate::write_run::RunBuffer;
 use crate::{
     Check, CommitRequest, Durability, Error, KeyRange, LeaseEnd, Precondition, Result, Scan, ScanOptions,
     StoreRef, Timestamp,
@@ -89,6 +92,11 @@ pub struct Transaction {
     start_ts: Timestamp,
     snapshot: Option<Box<SnapshotCorrections>>,
     writes: BTreeMap<Bytes, Write>,
+    runs: RunBuffer,
+    /// See `keep_old_values`.
+    old_values: Option<RunBuffer>,
+    /// A number that changes with every write and rollback.
+    version: u64,
     preconditions: Vec<Precondition>,
     undo: Vec<Undo>,
     /// The keys from `note_write_locks` since the oldest savepoint.
@@ -100,6 +108,7 @@ pub struct Transaction {
     oldest_savepoint: Option<u64>,
     /// Whether writes are recorded in the undo log, which is needed while a savepoint exists.
     notes_undo: bool,
+    /// The size of `writes` and `undo`.
     bytes: usize,
     /// The size up to which the buffer may grow before `reserve_buffer` must be called again.
     room_bytes: usize,
@@ -127,6 +136,9 @@ impl Transaction {
             start_ts,
             snapshot: None,
             writes: BTreeMap::new(),
+            runs: RunBuffer::default(),
+            old_values: None,
+            version: 0,
             preconditions: Vec::new(),
             undo: Vec::new(),
             write_locks: Vec::new(),
@@ -185,11 +197,19 @@ impl Transaction {
 
     /// Returns the size of the write buffer, including the undo records of savepoints.
     pub fn buffered_bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.runs.bytes()
+    }
+
+    /// Returns a number that is the same as before only if the transaction's writes are.
+    pub fn version(&self) -> u64 {
+        self.version
     }
 
     pub fn is_read_only(&self) -> bool {
-        self.writes.is_empty() && self.preconditions.is_empty() && !self.has_unbuffered_writes()
+        self.writes.is_empty()
+            && self.runs.is_empty()
+            && self.preconditions.is_empty()
+            && !self.has_unbuffered_writes()
     }
 
     /// Returns whether some writes may be missing from the buffer, because they were staged or spilled.
@@ -205,6 +225,7 @@ impl Transaction {
         let corrections = self.snapshot_ts().and_then(|ts| self.corrections(ts));
         self.has_pieces()
             || self.writes.range::<Bytes, _>(bounds(range)).next().is_some()
+            || self.runs.scan(range, false).is_some()
             || corrections.is_some_and(|corrections| corrections.within(bounds(range)).next().is_some())
             || !self
                 .spill
@@ -214,26 +235,36 @@ impl Transaction {
     }
 
     /// Returns the transaction's buffered write of `key`, if any. `Some(None)` is a deletion.
-    pub fn buffered(&self, key: &[u8]) -> Option<Option<&Bytes>> {
+    pub fn buffered(&self, key: &[u8]) -> Option<Option<Bytes>> {
         // Fast path for loading rows in key order, where each key is greater than all buffered keys.
-        let (last, _) = self.writes.last_key_value()?;
-        if *key > last[..] {
-            return None;
+        let may_be_single = self
+            .writes
+            .last_key_value()
+            .is_some_and(|(last, _)| *key <= last[..]);
+        match may_be_single.then(|| self.writes.get(key)).flatten() {
+            Some(write) => Some(write.value.clone()),
+            None => self.runs.get(key),
         }
-        self.writes.get(key).map(|w| w.value.as_ref())
     }
 
     /// Returns the transaction's buffered or spilled write of `key`, if any. `Some(None)` is a deletion.
     fn written(&self, key: &[u8]) -> Result<Option<Option<Bytes>>> {
         match self.buffered(key) {
-            Some(value) => Ok(Some(value.cloned())),
+            Some(value) => Ok(Some(value)),
             None => self.spill.runs.get(key),
         }
     }
 
-    /// Returns the buffered writes in key order. A `None` value is a deletion.
-    pub fn buffered_writes(&self) -> impl Iterator<Item = (&Bytes, Option<&Bytes>)> {
-        self.writes.iter().map(|(key, w)| (key, w.value.as_ref()))
+    /// Returns the buffered writes. Those of one table or index are mostly adjacent, and a key can occur several times,
+    /// newest last. A `None` value is a deletion.
+    pub fn buffered_writes(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+        let blocks = self.runs.runs().flat_map(|run| run.blocks());
+        let of_runs = blocks.flat_map(|block| (0..block.len()).map(|at| (block.key(at), block.value(at))));
+        of_runs.chain(
+            self.writes
+                .iter()
+                .map(|(key, write)| (&key[..], write.value.as_deref())),
+        )
     }
 
     /// Scans the snapshot overlaid with the transaction's current writes. Later writes are not visible to the
@@ -255,6 +286,7 @@ impl Transaction {
         // The layers are in order of precedence.
         let layers = [
             Overlay::of_sorted(buffered, options.reverse),
+            self.runs.scan(&range, options.reverse).map(Overlay::of_runs),
             Overlay::of_spilled(spilled),
             Overlay::of_sorted(Vec::from_iter(corrections), options.reverse),
         ];
@@ -295,12 +327,18 @@ impl Transaction {
         self.write(key.into(), None, check)
     }
 
+    #[inline]
+    fn make_room(&mut self, more_bytes: usize) -> Result<()> {
+        match self.buffered_bytes() + more_bytes {
+            size if size > self.room_bytes => self.reserve_buffer(size),
+            _ => Ok(()),
+        }
+    }
+
     fn write(&mut self, key: Bytes, value: Option<Bytes>, check: Check) -> Result<()> {
         let added = write_bytes(&key, value.as_ref());
-        if self.bytes + added > self.room_bytes {
-            self.reserve_buffer(self.bytes + added)?;
-        }
-        self.bytes += added;
+        self.make_room(added)?;
+        (self.bytes, self.version) = (self.bytes + added, self.version + 1);
         if let Some(snapshot) = &mut self.snapshot {
             snapshot.note(&key);
         }
@@ -347,6 +385,7 @@ impl Transaction {
 
     /// Undoes all writes made after the savepoint. Locks are kept.
     pub fn rollback_to(&mut self, savepoint: Savepoint) {
+        self.version += 1;
         if savepoint.times != self.large.times && self.spill.is_enabled() {
             self.undo_spilled(savepoint.epoch);
         } else if savepoint.times != self.large.times {
@@ -355,6 +394,7 @@ impl Transaction {
                 snapshot.note_corrected();
             }
         }
+        self.roll_back_runs(savepoint.epoch);
         while self.undo.len() > savepoint.undo
             && let Some(Undo { key, before }) = self.undo.pop()
         {
@@ -385,6 +425,8 @@ impl Transaction {
         }
         self.spill.runs = RunSet::default();
         self.large.forget_write_counts();
+        self.version += 1;
+        self.roll_back_runs(0);
         self.writes.clear();
         self.undo.clear();
         self.preconditions.clear();
@@ -460,7 +502,13 @@ impl Transaction {
             }
             let writes = writes.into_iter();
             request.mutations = writes.map(|(key, write)| write.into_mutation(key)).collect();
-            self.store.commit(request).await?
+            match self.runs.is_empty() {
+                true => self.store.commit(request).await?,
+                false => {
+                    let runs = self.runs.runs().cloned().collect();
+                    self.run_support()?.commit_runs(request, runs).await?
+                }
+            }
         };
         self.ended = true;
         Ok(commit_ts)

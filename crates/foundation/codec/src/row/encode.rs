@@ -2,7 +2,7 @@
 
 use jiff::tz::TimeZone;
 
-use super::{FLAG_LARGE, RowColumn, VERSION};
+use super::{Cell, FLAG_LARGE, RowColumn, VERSION};
 use crate::{ColumnCodec, ColumnId};
 use ilmenite_types::{Datum, Error, Result};
 
@@ -42,6 +42,20 @@ impl RowWriter {
         })?;
         self.value_ids.push(id);
         self.ends.push(end);
+        Ok(())
+    }
+
+    /// Adds a cell of a stored row, unless it is missing.
+    #[inline]
+    pub fn cell(&mut self, id: u32, cell: Cell<'_>) -> Result<()> {
+        match cell {
+            Cell::Missing => {}
+            Cell::Null => self.null(id),
+            Cell::Value(value) => self.value(id, |data| {
+                data.extend_from_slice(value);
+                Ok(())
+            })?,
+        }
         Ok(())
     }
 

@@ -1,5 +1,7 @@
 //! Copies a stored row while replacing, adding or removing some of its cells.
 
+use std::ops::RangeInclusive;
+
 use ilmenite_types::Result;
 
 use super::view::corrupt;
@@ -31,12 +33,20 @@ impl<'a> RowPatch<'a> {
     /// must ascend from call to call.
     #[inline]
     pub fn remove(&mut self, id: u32) -> Result<&mut RowWriter> {
-        self.copy_before(id.into())?;
+        self.remove_all(&(id..=id))
+    }
+
+    /// Works like `remove` for all columns with these ids.
+    #[inline]
+    pub fn remove_all(&mut self, ids: &RangeInclusive<u32>) -> Result<&mut RowWriter> {
+        self.copy_before((*ids.start()).into())?;
         for (next, end) in [
             (&mut self.next_value, self.row.values),
             (&mut self.next_null, self.row.len()),
         ] {
-            *next += usize::from(*next < end && self.row.id(*next) == id);
+            while *next < end && self.row.id(*next) <= *ids.end() {
+                *next += 1;
+            }
         }
         Ok(self.writer)
     }

@@ -106,6 +106,8 @@ impl RowWriter {
             duplicates: Default::default(),
             partitions: None,
             catalog: Some(&self.tables.catalog),
+            has_locked_old_rows: false,
+            updated: None,
         };
         let outcomes = table.writer.apply(&mut self.txn, changes, options).await?;
         for (change, outcome) in changes.iter().zip(outcomes) {

@@ -237,6 +237,8 @@ impl Node {
             duplicates: Default::default(),
             partitions: None,
             catalog: Some(&self.catalog),
+            has_locked_old_rows: false,
+            updated: None,
         };
         let eval = EvalContext::new(StatementFacts {
             writes: true,

@@ -386,6 +386,8 @@ async fn backfilled_index_is_identical_to_an_index_maintained_by_dml() {
             duplicates: Default::default(),
             partitions: None,
             catalog: None,
+            has_locked_old_rows: false,
+            updated: None,
         };
         let outcomes = writer.apply(&mut txn, &changes, options).await.unwrap();
         assert!(outcomes.iter().all(|o| *o == RowOutcome::Written), "{outcomes:?}");

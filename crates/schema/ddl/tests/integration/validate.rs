@@ -146,6 +146,8 @@ async fn other_columns_of_a_violating_row_can_be_updated_during_validation() {
             duplicates: Default::default(),
             partitions: None,
             catalog: None,
+            has_locked_old_rows: false,
+            updated: None,
         };
         let (handle, datums) = (Handle::Int(id), row(id, a, b));
         let change = ilmenite_table::RowChange {

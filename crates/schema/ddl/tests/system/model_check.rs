@@ -464,6 +464,8 @@ impl ModelChecker {
             duplicates: Default::default(),
             partitions: None,
             catalog: None,
+            has_locked_old_rows: false,
+            updated: None,
         };
         match now(writer.apply(txn, &[change], options)) {
             Ok(outcomes) => {

@@ -12,8 +12,8 @@ use ilmenite_codec::row::{Cell, RowWriter};
 use ilmenite_store::ROW_RESERVE_BYTES;
 
 use super::restore_source;
+use crate::encoding::cell_id;
 use crate::error::Result;
-use crate::expired_values::write_cell;
 
 /// The size of a column id and of an offset in a large row.
 const ID_BYTES: usize = 4;
@@ -86,7 +86,7 @@ fn evict(table: &TableInfo, limit: usize, key_bytes: usize, row: &mut Vec<u8>) -
     cells.sort_by_key(|(id, _)| *id);
     let (mut writer, mut fitted) = (RowWriter::new(), Vec::new());
     for (id, cell) in cells {
-        write_cell(&mut writer, id, cell)?;
+        writer.cell(cell_id(id)?, cell)?;
     }
     writer.finish(&mut fitted);
     *row = fitted;

@@ -83,6 +83,9 @@ impl TableWriter {
             };
             let at = (row, physical_id);
             self.encode_change(at, change, stored.as_ref(), options, &mut encoders, &mut builder)?;
+            if row == 0 {
+                builder.reserve_like_first(changes.len());
+            }
             if builder.bytes() > MAX_BATCH_BYTES {
                 let size = builder.bytes();
                 let error = ilmenite_store::Error::TooLarge {
@@ -100,6 +103,54 @@ impl TableWriter {
         Ok(builder.freeze())
     }
 
+    /// Encodes the old and the new record of one row change, in the given partitions.
+    #[inline]
+    fn encode_records(
+        &self,
+        [old_physical_id, physical_id]: [TableId; 2],
+        (change, stored): (&RowChange<'_>, Option<&Bytes>),
+        options: WriteOptions<'_>,
+        encoders: &mut Encoders,
+        builder: &mut EncodedBatchBuilder,
+    ) -> Result<()> {
+        let Encoders {
+            row,
+            restorer,
+            max_row_bytes,
+            key,
+            stored: new_stored,
+            ..
+        } = encoders;
+        let replaced = change.old.map(|old| old.handle.as_ref()).zip(stored);
+        match replaced {
+            Some((handle, _)) => {
+                key.clear();
+                encode_record_key(old_physical_id, handle, key);
+                builder.push(key, &[], true);
+            }
+            None => builder.push_absent(),
+        }
+        new_stored.clear();
+        if let Some(new) = change.new {
+            key.clear();
+            encode_record_key(physical_id, new.handle.as_ref(), key);
+            match options.updated.zip(replaced) {
+                Some((updated, old)) => {
+                    (self.codec).patch_row(&updated.cells, new.datums, old, options.zone, row, new_stored)?
+                }
+                None => (self.codec).encode_row(new.datums, replaced, options.zone, row, new_stored)?,
+            }
+            if let Some(restorer) = restorer {
+                restorer.complete(new.handle.as_ref(), new_stored)?;
+            }
+            fit_row(&self.table, *max_row_bytes, key.len(), new_stored)?;
+            builder.push(key, new_stored, true);
+        } else {
+            builder.push_absent();
+        }
+        Ok(())
+    }
+
     /// Encodes all entries for one row change into `builder`. `physical_id` is the new row's partition, or
     /// the table's id if it is not partitioned.
     fn encode_change(
@@ -111,47 +162,33 @@ impl TableWriter {
         encoders: &mut Encoders,
         builder: &mut EncodedBatchBuilder,
     ) -> Result<()> {
+        let old_physical_id = change.old.map_or(physical_id, |old| old.table);
+        self.encode_records(
+            [old_physical_id, physical_id],
+            (change, stored),
+            options,
+            encoders,
+            builder,
+        )?;
+        if options.updated.is_some_and(|updated| !updated.has_keys()) {
+            builder.push_absent_many(self.stride() - 2);
+            return Ok(());
+        }
         let Encoders {
-            row,
             indexes,
             foreign_keys,
             extender,
-            restorer,
-            max_row_bytes,
             key,
             value,
             stored: new_stored,
             foreign_key_buffers,
             extended: [old_extended, new_extended],
             multi_valued_entries,
+            ..
         } = encoders;
-        let old_physical_id = change.old.map_or(physical_id, |old| old.table);
         let old = change
             .old
             .and_then(|old| stored.map(|stored| (old.handle, &stored[..])));
-        match old {
-            Some((handle, _)) => {
-                key.clear();
-                encode_record_key(old_physical_id, handle.as_ref(), key);
-                builder.push(key, &[], true);
-            }
-            None => builder.push_absent(),
-        }
-        new_stored.clear();
-        if let Some(new) = change.new {
-            key.clear();
-            encode_record_key(physical_id, new.handle.as_ref(), key);
-            let replaced = old.map(|(handle, _)| handle.as_ref()).zip(stored);
-            self.codec
-                .encode_row(new.datums, replaced, options.zone, row, new_stored)?;
-            if let Some(restorer) = restorer {
-                restorer.complete(new.handle.as_ref(), new_stored)?;
-            }
-            fit_row(&self.table, *max_row_bytes, key.len(), new_stored)?;
-            builder.push(key, new_stored, true);
-        } else {
-            builder.push_absent();
-        }
         let mut extend = |side, out| match side {
             Some((handle, stored)) => {
                 let handle: &Handle = handle;
@@ -163,6 +200,10 @@ impl TableWriter {
         let old = extend(old, old_extended)?;
         let new = extend(change.new.map(|new| (new.handle, &new_stored[..])), new_extended)?;
         for (at, (index, encoder)) in self.indexes.iter().zip(indexes).enumerate() {
+            if options.updated.is_some_and(|updated| !updated.indexes[at]) {
+                builder.push_absent_many(2);
+                continue;
+            }
             let sides = [old, new.filter(|_| index.writes)]
                 .map(|side| side.filter(|(_, _, excluded)| !excluded.contains(at)));
             let tables = [old_physical_id, physical_id];
@@ -192,8 +233,8 @@ impl TableWriter {
             }
         }
         let [old, new] = [old, new].map(|side| side.map(|(handle, row, _)| (handle.as_ref(), row)));
-        for (link, encoder) in self.foreign_keys.iter().zip(foreign_keys) {
-            match options.foreign_keys {
+        for (at, (link, encoder)) in self.foreign_keys.iter().zip(foreign_keys).enumerate() {
+            match options.foreign_keys && options.updated.is_none_or(|updated| updated.foreign_keys[at]) {
                 true => link.push(old, new, encoder, foreign_key_buffers, builder)?,
                 false => builder.push_absent(),
             }

@@ -15,15 +15,16 @@ use crate::batch::EncodedRowBatch;
 use crate::change::{RowChange, RowOutcome, WriteOptions};
 use crate::error::{Error, Result};
 
-/// A batch whose record keys and unique keys have been locked or read.
-struct BatchWriter<'b> {
-    writer: &'b TableWriter,
-    changes: &'b [RowChange<'b>],
-    stored: Vec<Option<Bytes>>,
-    partitions: BatchPartitions,
-    encoded: EncodedRowBatch,
+/// An encoded batch.
+pub(super) struct BatchWriter<'b> {
+    pub writer: &'b TableWriter,
+    pub changes: &'b [RowChange<'b>],
+    pub stored: Vec<Option<Bytes>>,
+    pub partitions: BatchPartitions,
+    pub encoded: EncodedRowBatch,
+    /// The record keys and unique keys, once they have been locked or read one by one.
     current: CurrentKeyValues,
-    options: WriteOptions<'b>,
+    pub options: WriteOptions<'b>,
 }
 
 impl TableWriter {
@@ -53,26 +54,36 @@ impl TableWriter {
             Err(_) if changes.len() > 1 => return Ok(false),
             encoded => encoded?,
         };
-        let Some(current) = self.lock(txn, &encoded, &stored, options).await? else {
-            return Ok(false);
-        };
         let written = encoded
             .entries()
             .chunks_exact(self.stride())
             .filter(|entries| entries[1].present);
-        let sizes = written
+        let largest_row = written
             .map(|entries| encoded.value(&entries[1]).len())
-            .chain(current.values.iter().flatten().map(Bytes::len));
-        self.row_size.observe(changes.len(), sizes.max().unwrap_or(0));
+            .max()
+            .unwrap_or(0);
         let mut batch = BatchWriter {
             writer: self,
             changes,
             stored,
             partitions,
             encoded,
-            current,
+            current: CurrentKeyValues::default(),
             options,
         };
+        if changes.len() > 1 && Box::pin(batch.write_as_blocks(txn)).await? {
+            self.row_size.observe(changes.len(), largest_row);
+            txn.locker().count_written_rows(changes.len() as u64);
+            outcomes.resize(outcomes.len() + changes.len(), RowOutcome::Written);
+            return Ok(true);
+        }
+        let Some(current) = self.lock(txn, &batch.encoded, &batch.stored, options).await? else {
+            return Ok(false);
+        };
+        let existing = current.values.iter().flatten().map(Bytes::len);
+        self.row_size
+            .observe(changes.len(), existing.fold(largest_row, usize::max));
+        batch.current = current;
         let may_split = changes.len() > 1 && txn.mode() == TxnMode::Pessimistic;
         let wait = if may_split { Duration::ZERO } else { options.wait };
         let lookups = match batch.lock_parents_and_entries(txn, wait).await {
@@ -96,7 +107,7 @@ impl TableWriter {
 }
 
 impl BatchWriter<'_> {
-    fn row(&self, row: usize, physical_id: TableId) -> RowChangeWriter<'_> {
+    pub(super) fn row(&self, row: usize, physical_id: TableId) -> RowChangeWriter<'_> {
         let stride = self.writer.stride();
         RowChangeWriter {
             writer: self.writer,
@@ -110,7 +121,7 @@ impl BatchWriter<'_> {
     }
 
     /// Iterates over the rows that fit a partition, with their positions.
-    fn placed_rows(&self) -> impl Iterator<Item = (usize, RowChangeWriter<'_>)> {
+    pub(super) fn placed_rows(&self) -> impl Iterator<Item = (usize, RowChangeWriter<'_>)> {
         (0..self.changes.len())
             .filter_map(|row| Some((row, self.row(row, self.partitions.for_row(row).ok()?))))
     }

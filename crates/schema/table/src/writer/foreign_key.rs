@@ -84,6 +84,10 @@ impl ForeignKeyLink {
         Ok(links)
     }
 
+    pub(super) fn columns(&self) -> impl Iterator<Item = ColumnId> {
+        self.layout.columns.iter().map(|column| column.id)
+    }
+
     pub(crate) fn encoder(&self) -> Result<IndexEncoder> {
         Ok(IndexEncoder::new(&self.layout)?)
     }

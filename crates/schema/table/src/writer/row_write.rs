@@ -74,7 +74,7 @@ impl RowChangeWriter<'_> {
     fn current_value(&self, txn: &Transaction, entry: &BatchEntry) -> Option<Bytes> {
         let key = self.encoded.key(entry);
         match txn.buffered(key) {
-            Some(own) => own.cloned(),
+            Some(own) => own,
             None => self.current.get(key),
         }
     }

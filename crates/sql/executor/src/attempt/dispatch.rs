@@ -52,6 +52,11 @@ pub fn attempt<'a>(
             if env.batch_snapshot().is_some() {
                 rules = rules.for_backfill();
             }
+            // A batch that waits for no lock is short, so it may lock the gaps too, which is cheaper than each row.
+            rules.locks_gaps |= env
+                .batch
+                .is_some_and(|batch| matches!(batch.input, BatchInput::Range(_)))
+                && env.settings.lock_wait_timeout.is_zero();
             (
                 ReadTracker::new(&txn, rules, newest.as_of),
                 StatementLocks::new(&txn, rules, newest.as_of),

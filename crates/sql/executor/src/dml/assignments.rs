@@ -1,5 +1,7 @@
 //! Computes and validates the new values of one row, for UPDATE and ON DUPLICATE KEY UPDATE.
 
+use std::sync::Arc;
+
 use ilmenite_catalog::TableId;
 use ilmenite_catalog::TriggerEvent::Update;
 use ilmenite_catalog::TriggerTiming::{After, Before};
@@ -8,7 +10,8 @@ use ilmenite_error::{Error, Result};
 use ilmenite_expr::Op;
 use ilmenite_plan::{AssignmentPlan, EvalRequirements, RowCheck, Slot};
 use ilmenite_table::{
-    Partitioner, Row as WriteRow, RowChange, RowOutcome, WritableTable, exceeds_column_type, is_same_value,
+    PartialUpdate, Partitioner, Row as WriteRow, RowChange, RowOutcome, WritableTable, exceeds_column_type,
+    is_same_value,
 };
 use ilmenite_types::Datum;
 
@@ -23,7 +26,7 @@ use crate::result::Row;
 /// The update of one row.
 pub(super) struct RowUpdate {
     pub found: StoredRow,
-    /// All columns before and after the update, with TIMESTAMP values in UTC.
+    /// The columns before and after the update, with TIMESTAMP values in UTC. See `RowAssigner::decode`.
     pub old: Row,
     pub new: Row,
     /// Whether the ON UPDATE CURRENT_TIMESTAMP assignments have been applied.
@@ -31,14 +34,13 @@ pub(super) struct RowUpdate {
 }
 
 impl RowUpdate {
-    pub(super) fn new(target: &Target<'_>, found: StoredRow) -> Result<Self> {
-        let old = target.decode(&found)?;
-        Ok(RowUpdate {
+    pub(super) fn new(found: StoredRow, old: Row) -> Self {
+        RowUpdate {
             found,
             new: old.clone(),
             old,
             is_stamped: false,
-        })
+        }
     }
 
     pub(super) fn as_change<'r>(&'r self, handle: &'r Handle) -> RowChange<'r> {
@@ -70,6 +72,10 @@ pub(super) struct RowAssigner<'p> {
     target: usize,
     /// Whether no assignment has a subquery or can block.
     are_plain: bool,
+    /// The work for the assigned columns, unless rows are written whole.
+    pub partial: Option<Arc<PartialUpdate>>,
+    /// Whether a trigger or a CHECK OPTION reads the columns that are not assigned.
+    reads_whole_rows: bool,
     pub nulls: NotNullRules,
     /// The position of each column that `checks` can read, and its slot in the input row.
     pub slots: Vec<(usize, Slot)>,
@@ -85,8 +91,19 @@ impl<'p> RowAssigner<'p> {
         assignments: &'p [AssignmentPlan],
         checks: &'p [RowCheck],
         target: usize,
-    ) -> Self {
-        RowAssigner {
+    ) -> Result<Self> {
+        let own = assignments
+            .iter()
+            .filter(|assignment| assignment.target == target);
+        let may_write_others = table.has(Before, Update) || table.has_stale_rows;
+        Ok(RowAssigner {
+            partial: match may_write_others {
+                true => None,
+                false => table
+                    .table
+                    .partial_update(&Vec::from_iter(own.map(|assignment| assignment.column)))?,
+            },
+            reads_whole_rows: table.has(After, Update) || !checks.is_empty(),
             assignments,
             checks,
             target,
@@ -98,6 +115,22 @@ impl<'p> RowAssigner<'p> {
             slots: Vec::new(),
             stamps_early: true,
             stamps_late: false,
+        })
+    }
+
+    /// Returns whether the updates of different rows can be computed first and written afterwards, because none can
+    /// be refused, and no expression can see another.
+    pub(super) fn are_rows_independent(&self) -> bool {
+        self.are_plain
+            && !self.reads_whole_rows
+            && self.partial.as_ref().is_some_and(|it| it.is_independent())
+    }
+
+    /// Decodes a row for `compute`. The columns that the update neither reads nor writes may be NULL.
+    pub(super) fn decode(&self, target: &Target<'_>, row: &StoredRow) -> Result<Row> {
+        match self.partial.as_ref().filter(|_| !self.reads_whole_rows) {
+            Some(partial) => target.table.decode_for(partial, row.handle.as_ref(), &row.stored),
+            None => target.decode(row),
         }
     }
 
@@ -226,6 +259,9 @@ impl<'p> RowAssigner<'p> {
             }
             super::vector_dimensions::check(table.info(), new, Some(old))?;
             if changed(old, new) {
+                if self.partial.is_some() {
+                    return Ok(Validation::Changed(found.handle.clone()));
+                }
                 return changed_handle(table, found.table, &found.handle, new, write)
                     .await
                     .map(Validation::Changed);

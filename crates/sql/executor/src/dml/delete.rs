@@ -126,7 +126,9 @@ impl<'a> Deleter<'a> {
             return Ok(());
         };
         let changes = Vec::from_iter(batch.rows.iter().map(|batched| target.deletion(&batched.row.0)));
-        let mut outcomes = target.apply(cx, &changes, target.write.options_utc()).await?;
+        let mut outcomes = target
+            .apply(cx, &changes, target.options_for_found(cx, None))
+            .await?;
         for batched in &batch.rows {
             batched.resume(target.write.eval);
             let outcome = outcomes.take()?;

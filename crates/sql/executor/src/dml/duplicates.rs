@@ -1,9 +1,15 @@
 //! Resolves the conflict of a new row with an existing row, for REPLACE and ON DUPLICATE KEY UPDATE.
 
+use std::time::Duration;
+
+use ahash::AHashSet;
 use bytes::Bytes;
 use ilmenite_catalog::TriggerEvent::Delete;
+use ilmenite_codec::Handle;
+use ilmenite_codec::key::record_key;
 use ilmenite_error::{Error, Result};
 use ilmenite_plan::OnDuplicatePlan;
+use ilmenite_store::{LockKind, LockedKeys, Timestamp};
 use ilmenite_table::{RowChange, RowOutcome, WritableTable};
 use ilmenite_types::Datum;
 
@@ -45,6 +51,80 @@ impl Target<'_> {
                 return Err(error);
             }
         }
+    }
+
+    /// Locks and reads the rows that have these record keys, without waiting. Returns `None` if a lock is not free.
+    async fn lock_rows(
+        &self,
+        cx: &mut DmlContext<'_>,
+        keys: Vec<Option<Bytes>>,
+    ) -> Result<Option<Vec<Option<StoredRow>>>> {
+        let (txn, wanted) = (cx.txn.lock()?, keys.iter().flatten().cloned().collect());
+        let LockedKeys { values, mut acquired } = match txn
+            .lock_as(LockKind::Exclusive, wanted, Timestamp::MAX, Duration::ZERO)
+            .await
+        {
+            Err(ilmenite_store::Error::LockNotAvailable { .. }) => return Ok(None),
+            locked => locked?,
+        };
+        if values.contains(&None) {
+            let pairs = keys.iter().flatten().zip(&values);
+            let absent = AHashSet::from_iter(pairs.filter(|(_, value)| value.is_none()).map(|(key, _)| key));
+            acquired.retain(|key| absent.contains(key));
+            txn.locker().unlock(&acquired).await?;
+        }
+        let mut values = values.into_iter();
+        let row = |key: Option<Bytes>| {
+            let found = key.and_then(|key| Some((key, values.next()??)));
+            found.map(|(key, stored)| StoredRow::new(key, stored)).transpose()
+        };
+        keys.into_iter().map(row).collect::<Result<_>>().map(Some)
+    }
+
+    /// Returns the existing row of each handle in an unpartitioned table, which a new row with that handle duplicates
+    /// whatever its other keys are. A repeated handle gets none. See `lock_rows`.
+    pub(super) async fn rows_with_handles(
+        &self,
+        cx: &mut DmlContext<'_>,
+        handles: impl Iterator<Item = Option<&Handle>>,
+    ) -> Result<Option<Vec<Option<StoredRow>>>> {
+        let key = |handle: &Handle| record_key(self.table.info().id, handle.as_ref()).into();
+        let mut seen = AHashSet::new();
+        let keys = handles.map(|handle| handle.filter(|handle| seen.insert(*handle)).map(key));
+        self.lock_rows(cx, keys.collect()).await
+    }
+
+    /// Locks and reads the existing rows of a batch's duplicates that are not `known` yet, and returns one for each
+    /// outcome. A row is returned only at its first occurrence, because it may change then. See `lock_rows`.
+    pub(super) async fn conflicting_rows(
+        &self,
+        cx: &mut DmlContext<'_>,
+        outcomes: &[RowOutcome],
+        mut known: Vec<Option<StoredRow>>,
+    ) -> Result<Option<Vec<Option<StoredRow>>>> {
+        let mut seen = AHashSet::with_capacity(outcomes.len());
+        known.resize_with(outcomes.len(), || None);
+        let keys = Vec::from_iter(
+            outcomes
+                .iter()
+                .zip(&mut known)
+                .map(|(outcome, known)| match outcome {
+                    RowOutcome::Duplicate { existing, .. }
+                        if seen.insert((existing.table, &existing.handle)) =>
+                    {
+                        known.is_none().then(|| existing.key().into())
+                    }
+                    _ => known.take().and(None),
+                }),
+        );
+        let read = self.lock_rows(cx, keys).await?;
+        Ok(read.map(|read| {
+            known
+                .into_iter()
+                .zip(read)
+                .map(|(known, read)| known.or(read))
+                .collect()
+        }))
     }
 
     /// Deletes the rows that conflict with `new`, whose insertion had `outcome`, and inserts it. Returns `false`
@@ -126,33 +206,65 @@ pub(crate) struct DuplicateUpdate<'p> {
     assigner: RowAssigner<'p>,
     /// The number of slots in the row on which the clause is evaluated.
     width: usize,
+    /// The updates that are computed but not yet written.
+    pending: Vec<RowUpdate>,
 }
 
 impl<'p> DuplicateUpdate<'p> {
     /// Outside strict mode, MySQL lets the clause assign NULL only if there are several rows of VALUES.
-    pub(super) fn new(target: &Target<'_>, plan: &'p OnDuplicatePlan, has_several_values: bool) -> Self {
-        let mut assigner = RowAssigner::new(target, &plan.assignments, &plan.checks, 0);
+    pub(super) fn new(
+        target: &Target<'_>,
+        plan: &'p OnDuplicatePlan,
+        has_several_values: bool,
+    ) -> Result<Self> {
+        let mut assigner = RowAssigner::new(target, &plan.assignments, &plan.checks, 0)?;
         (assigner.nulls.refuses_null, assigner.nulls.warns_once) = (!has_several_values, has_several_values);
         if !plan.checks.is_empty() {
             assigner.slots = (0..target.table.public).map(|column| (column, column)).collect();
         }
-        DuplicateUpdate {
+        Ok(DuplicateUpdate {
             assigner,
             width: plan.width,
+            pending: Vec::new(),
+        })
+    }
+
+    /// Returns whether the outcomes of inserting a batch stay the same if its duplicates are updated in between.
+    pub(super) fn keeps_outcomes(&self, target: &Target<'_>) -> bool {
+        target.write.is_pessimistic && !target.write.eval.ignores() && self.assigner.are_rows_independent()
+    }
+
+    /// Writes the updates that `apply` has deferred.
+    pub(super) async fn flush(&mut self, cx: &mut DmlContext<'_>, target: &mut Target<'_>) -> Result<()> {
+        let updates = std::mem::take(&mut self.pending);
+        if updates.is_empty() {
+            return Ok(());
         }
+        let changes = Vec::from_iter(
+            updates
+                .iter()
+                .map(|update| update.as_change(&update.found.handle)),
+        );
+        let options = target.options_for_found(cx, self.assigner.partial.as_deref());
+        let mut outcomes = target.apply(cx, &changes, options).await?;
+        for update in &updates {
+            target.is_written(&outcomes.take()?, &update.new)?;
+        }
+        Ok(())
     }
 
     /// Updates the row `found`, given the new row's values and the extra columns of the query's row. Returns
-    /// whether the row was written.
+    /// whether the row changes. `defers` leaves the write to `flush`, and requires `keeps_outcomes`.
     pub(super) async fn apply(
-        &self,
+        &mut self,
         cx: &mut DmlContext<'_>,
         target: &mut Target<'_>,
-        found: StoredRow,
+        (found, defers): (StoredRow, bool),
         (values, extra): (&[Datum], &[Datum]),
         summary: &mut InsertSummary,
     ) -> Result<bool> {
-        let mut update = RowUpdate::new(target, found)?;
+        let old = target.decode(&found)?;
+        let mut update = RowUpdate::new(found, old);
         let mut input = target.shown(&update.old)?;
         input.extend(values[..target.table.public].iter().chain(extra).cloned());
         input.resize(self.width.max(input.len()), Datum::Null);
@@ -167,9 +279,15 @@ impl<'p> DuplicateUpdate<'p> {
                 summary.affected += u64::from(update.is_stamped) + u64::from(cx.env().settings.found_rows);
                 cx.return_row(|| target.shown(&update.old)).await.map(|()| false)
             }
+            Validation::Changed(_) if defers => {
+                cx.return_row(|| target.shown(&update.new)).await?;
+                self.pending.push(update);
+                Ok(true)
+            }
             Validation::Changed(handle) => {
+                let options = target.options_for_found(cx, self.assigner.partial.as_deref());
                 let outcome = target
-                    .apply(cx, &[update.as_change(&handle)], target.write.options_utc())
+                    .apply(cx, &[update.as_change(&handle)], options)
                     .await?
                     .take()?;
                 let is_updated = target.after_update(cx, &update, outcome).await?;

@@ -5,11 +5,11 @@ use ahash::AHashSet;
 use bytes::Bytes;
 use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::Result;
-use ilmenite_plan::{Node, NodeKind, SubqueryPlan, TargetTable};
+use ilmenite_plan::{Join, JoinMethod, Node, NodeKind, SubqueryPlan, TargetTable};
 
 use super::context::DmlContext;
 use super::selection::SelectedRows;
-use super::visibility::{is_affected, is_filter_with_effect, rereads_table, scans_in};
+use super::visibility::{is_affected, is_filter_with_effect, rereads_table, scans_in, scans_of_target};
 use crate::backfill::BatchInput;
 use crate::basic_operators::{Filter, LimitExecutor};
 use crate::build::build;
@@ -143,19 +143,33 @@ impl Executor for BufferedRows<'_> {
 /// Returns whether each row that an UPDATE or DELETE modifies is guaranteed to appear at most once in the
 /// statement's input. A join can repeat a row.
 fn meets_rows_once(targets: &[TargetTable], rows: &Node) -> bool {
-    fn joins(node: &Node) -> bool {
+    fn is_once(node: &Node, target: &TargetTable) -> bool {
         match &node.kind {
-            NodeKind::Join(_) => true,
+            NodeKind::Join(join) => {
+                !scans_of_target(&join.left, target).is_empty()
+                    && is_once(&join.left, target)
+                    && (!join.kind.gives_pairs() || looks_up_one_row(join))
+            }
             NodeKind::Filter { input, .. }
             | NodeKind::Project { input, .. }
             | NodeKind::Sort { input, .. }
             | NodeKind::Limit { input, .. }
-            | NodeKind::Cut { input, .. } => joins(input),
-            NodeKind::SemiJoin(semi) => joins(&semi.input),
-            _ => false,
+            | NodeKind::Cut { input, .. } => is_once(input, target),
+            NodeKind::SemiJoin(semi) => is_once(&semi.input, target),
+            _ => true,
         }
     }
-    targets.len() == 1 && !joins(rows)
+    matches!(targets, [target] if is_once(rows, target))
+}
+
+/// Returns whether a join finds the right row by one value of a unique key.
+fn looks_up_one_row(join: &Join) -> bool {
+    let (JoinMethod::Index, NodeKind::Table(scan)) = (&join.method, &join.right.kind) else {
+        return false;
+    };
+    scan.partitions.is_none()
+        && scan.path.is_point()
+        && scan.path.bounds().iter().all(|bound| bound.points() == Some(1))
 }
 
 /// The target rows that a statement has already processed, if its input can repeat them or may be read again.

@@ -2,7 +2,8 @@
 //!
 //! A row can depend on the outcome of the rows before it: it inherits the AUTO_INCREMENT value of a skipped row,
 //! and it sees the changes of REPLACE and ON DUPLICATE KEY UPDATE. Such rows are written together speculatively.
-//! If the outcomes contradict the prediction, the write is undone and repeated.
+//! If the outcomes contradict the prediction, the write is undone and repeated. Duplicates contradict it only if their
+//! updates could change the outcomes of later rows.
 
 use std::slice::{from_mut, from_ref};
 
@@ -12,7 +13,7 @@ use ilmenite_catalog::TriggerTiming::{After, Before};
 use ilmenite_codec::Handle;
 use ilmenite_error::{Error, Result};
 use ilmenite_plan::RowCheck;
-use ilmenite_table::{Row as WriteRow, RowChange, RowOutcome};
+use ilmenite_table::{Row as WriteRow, RowChange, RowId, RowOutcome};
 use ilmenite_types::Datum;
 
 use super::auto_increment::{ReservedIds, id_of, is_no_id, set_id};
@@ -21,7 +22,7 @@ use super::context::DmlContext;
 use super::duplicates::DuplicateUpdate;
 use super::not_null::NotNullRules;
 use super::summary::InsertSummary;
-use super::target::{Target, WriteOutcomes};
+use super::target::{StoredRow, Target, WriteOutcomes};
 use crate::result::Row;
 use crate::runtime::row_bytes;
 
@@ -69,6 +70,8 @@ pub(crate) struct Inserter<'a> {
     expected_ids: u64,
     /// Whether values have been reserved since `expect_ids`.
     has_reserved: bool,
+    /// Whether most rows of the last batch have duplicated a record key.
+    expects_existing_rows: bool,
     pub summary: InsertSummary,
 }
 
@@ -92,6 +95,7 @@ impl<'a> Inserter<'a> {
             batch: WriteBatch::new(cx, is_observed),
             expected_ids: 0,
             has_reserved: false,
+            expects_existing_rows: false,
             summary: InsertSummary::default(),
         }
     }
@@ -210,21 +214,24 @@ impl<'a> Inserter<'a> {
             let (run, len);
             len = self.number(rows).await?;
             (run, rows) = rows.split_at_mut(len);
-            let mut outcomes = match len > 1 && self.depends_on_outcomes(run) {
+            let mut written = match len > 1 && self.depends_on_outcomes(run) {
                 true => Box::pin(self.speculate(cx, run)).await?,
-                false => Some(self.put(cx, run).await?),
+                false => Some((self.put(cx, &*run).await?, Vec::new().into_iter())),
             };
             for batched in run {
                 batched.resume(self.target.write.eval);
-                let outcome = match &mut outcomes {
-                    Some(outcomes) => outcomes.take()?,
+                let (outcome, existing) = match &mut written {
+                    Some((outcomes, existing)) => (outcomes.take()?, existing.next().flatten()),
                     None => {
                         cx.env().statement.turn().await?;
                         self.number(from_mut(batched)).await?;
-                        self.put(cx, from_ref(batched)).await?.take()?
+                        (self.put(cx, from_ref(batched)).await?.take()?, None)
                     }
                 };
-                self.settle(cx, &batched.row, outcome).await?;
+                self.settle(cx, &batched.row, outcome, existing).await?;
+            }
+            if let DuplicateKeyAction::Update(update) = &mut self.action {
+                Box::pin(update.flush(cx, &mut self.target)).await?;
             }
         }
         Ok(())
@@ -273,12 +280,54 @@ impl<'a> Inserter<'a> {
         Ok(())
     }
 
-    async fn put(&mut self, cx: &mut DmlContext<'_>, rows: &[BatchedRow<NewRow>]) -> Result<WriteOutcomes> {
-        let changes = Vec::from_iter(rows.iter().map(|batched| RowChange {
+    async fn put<'r>(
+        &mut self,
+        cx: &mut DmlContext<'_>,
+        rows: impl IntoIterator<Item = &'r BatchedRow<NewRow>>,
+    ) -> Result<WriteOutcomes> {
+        let changes = Vec::from_iter(rows.into_iter().map(|batched| RowChange {
             old: None,
             new: Some(batched.row.as_written()),
         }));
         self.target.apply(cx, &changes, self.target.write.options()).await
+    }
+
+    /// Works like `put` for an upsert. If it expects many duplicates, it looks for their rows first and returns them, so
+    /// that they are neither encoded nor checked against the other unique keys.
+    async fn put_unless_existing(
+        &mut self,
+        cx: &mut DmlContext<'_>,
+        rows: &[BatchedRow<NewRow>],
+    ) -> Result<(WriteOutcomes, Vec<Option<StoredRow>>)> {
+        let handles = Vec::from_iter(
+            rows.iter()
+                .map(|it| it.row.wanted_ids.is_none().then_some(&it.row.handle)),
+        );
+        let existing = match self.expects_existing_rows {
+            true => self.target.rows_with_handles(cx, handles.into_iter()).await?,
+            false => None,
+        };
+        let Some(existing) = existing else {
+            return Ok((self.put(cx, rows).await?, Vec::new()));
+        };
+        let new = Vec::from_iter(
+            (0..rows.len())
+                .filter(|at| existing[*at].is_none())
+                .map(|at| &rows[at]),
+        );
+        let mut written = self.put(cx, new).await?;
+        let outcome = |existing: &Option<StoredRow>| match existing {
+            Some(row) => Some(RowOutcome::Duplicate {
+                index: None,
+                existing: RowId {
+                    table: row.table,
+                    handle: row.handle.clone(),
+                },
+            }),
+            None => written.outcomes.next(),
+        };
+        written.outcomes = Vec::from_iter(existing.iter().map_while(outcome)).into_iter();
+        Ok((written, existing))
     }
 
     fn depends_on_outcomes(&self, rows: &[BatchedRow<NewRow>]) -> bool {
@@ -288,20 +337,43 @@ impl<'a> Inserter<'a> {
     }
 
     /// Writes the rows together if that has the same result as writing them one by one. Otherwise it writes
-    /// nothing, and returns `None`. The first attempt shows which rows IGNORE skips, for the second one.
+    /// nothing, and returns `None`. The first attempt shows which rows are duplicates, for the second one.
+    ///
+    /// It also returns the existing rows, if they are to be updated together. See `Target::conflicting_rows`.
     async fn speculate(
         &mut self,
         cx: &mut DmlContext<'_>,
         rows: &mut [BatchedRow<NewRow>],
-    ) -> Result<Option<WriteOutcomes>> {
-        for is_last in [self.target.write.changes_duplicates, true] {
+    ) -> Result<Option<(WriteOutcomes, std::vec::IntoIter<Option<StoredRow>>)>> {
+        let updates_together =
+            matches!(&self.action, DuplicateKeyAction::Update(update) if update.keeps_outcomes(&self.target));
+        for is_last in [self.target.write.changes_duplicates && !updates_together, true] {
             let savepoint = cx.txn.lock()?.savepoint();
-            let written = self.put(cx, rows).await?;
+            let (written, known) = self.put_unless_existing(cx, rows).await?;
+            let is_existing =
+                |outcome: &&RowOutcome| matches!(outcome, RowOutcome::Duplicate { index: None, .. });
+            self.expects_existing_rows = updates_together
+                && self.target.table.info().partition.is_none()
+                && !cx.txn.lock()?.locker().is_in_batch()
+                && 2 * written.outcomes.as_slice().iter().filter(is_existing).count() > rows.len();
             match written.error {
                 Some(error) if error.class() != ErrorClass::User => return Err(error),
-                None if self.is_as_predicted(rows, written.outcomes.as_slice()) => return Ok(Some(written)),
-                _ => cx.txn.lock()?.rollback_to(savepoint),
+                None if self.is_as_predicted(rows, written.outcomes.as_slice(), updates_together) => {
+                    let existing = match updates_together {
+                        true => {
+                            self.target
+                                .conflicting_rows(cx, written.outcomes.as_slice(), known)
+                                .await?
+                        }
+                        false => Some(Vec::new()),
+                    };
+                    if let Some(existing) = existing {
+                        return Ok(Some((written, existing.into_iter())));
+                    }
+                }
+                _ => {}
             }
+            cx.txn.lock()?.rollback_to(savepoint);
             if cx.txn.lock()?.locker().is_in_batch() {
                 let (writer, deletes) = (
                     &self.target.table.writer,
@@ -322,9 +394,15 @@ impl<'a> Inserter<'a> {
         Ok(None)
     }
 
-    fn is_as_predicted(&self, rows: &[BatchedRow<NewRow>], outcomes: &[RowOutcome]) -> bool {
-        if self.target.write.changes_duplicates {
-            return outcomes.iter().all(|outcome| *outcome == RowOutcome::Written);
+    fn is_as_predicted(
+        &self,
+        rows: &[BatchedRow<NewRow>],
+        outcomes: &[RowOutcome],
+        updates_together: bool,
+    ) -> bool {
+        let is_written = |outcome: &RowOutcome| *outcome == RowOutcome::Written;
+        if self.target.write.changes_duplicates && (!updates_together || outcomes.iter().all(is_written)) {
+            return outcomes.iter().all(is_written);
         }
         let table = &self.target.table;
         let is_refused_with_any_id = |outcome: &RowOutcome| match outcome {
@@ -346,12 +424,26 @@ impl<'a> Inserter<'a> {
                 if *outcome == RowOutcome::Written {
                     ids.consume(row.id, true);
                 }
-                has_right_id || is_refused_with_any_id(outcome)
+                match outcome {
+                    _ if !updates_together => has_right_id || is_refused_with_any_id(outcome),
+                    RowOutcome::Written => has_right_id,
+                    // The update can read the generated value, and a collision with it would change the later ones.
+                    RowOutcome::Duplicate { .. } => {
+                        row.wanted_ids.is_none() || (has_right_id && is_refused_with_any_id(outcome))
+                    }
+                    _ => false,
+                }
             })
     }
 
-    /// Handles the outcome of inserting a row.
-    async fn settle(&mut self, cx: &mut DmlContext<'_>, row: &NewRow, outcome: RowOutcome) -> Result<()> {
+    /// Handles the outcome of inserting a row. `existing` is the row that it duplicates, if that is locked already.
+    async fn settle(
+        &mut self,
+        cx: &mut DmlContext<'_>,
+        row: &NewRow,
+        outcome: RowOutcome,
+        existing: Option<StoredRow>,
+    ) -> Result<()> {
         let is_generated = row.wanted_ids.is_some();
         self.summary.records += 1;
         // A negative value is reported in two's complement.
@@ -364,7 +456,7 @@ impl<'a> Inserter<'a> {
                 // A skipped row of a batch may have been tried with a later value.
                 self.summary.last_id = self.ids.peek();
             }
-            if !Box::pin(self.resolve(cx, row, outcome)).await? {
+            if !Box::pin(self.resolve(cx, row, outcome, existing)).await? {
                 return Ok(());
             }
         }
@@ -383,19 +475,29 @@ impl<'a> Inserter<'a> {
     }
 
     /// Handles a refused row, and returns whether it has been inserted after all.
-    async fn resolve(&mut self, cx: &mut DmlContext<'_>, row: &NewRow, outcome: RowOutcome) -> Result<bool> {
+    async fn resolve(
+        &mut self,
+        cx: &mut DmlContext<'_>,
+        row: &NewRow,
+        outcome: RowOutcome,
+        existing: Option<StoredRow>,
+    ) -> Result<bool> {
         let Inserter {
             target, summary, ids, ..
         } = self;
-        let conflict = match &self.action {
+        let conflict = match &mut self.action {
             DuplicateKeyAction::Refuse => None,
             DuplicateKeyAction::Replace => {
                 return target.replace(cx, row.as_written(), outcome, summary).await;
             }
-            DuplicateKeyAction::Update(update) => target
-                .conflicting_row(cx, &outcome, &row.values)
-                .await?
-                .zip(Some(update)),
+            DuplicateKeyAction::Update(update) if existing.is_some() => {
+                existing.map(|found| ((found, true), update))
+            }
+            DuplicateKeyAction::Update(update) => {
+                update.flush(cx, target).await?;
+                let found = target.conflicting_row(cx, &outcome, &row.values).await?;
+                found.map(|found| ((found, false), update))
+            }
         };
         let is_updated = match conflict {
             Some((found, update)) => {

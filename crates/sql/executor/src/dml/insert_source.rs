@@ -32,7 +32,7 @@ pub(crate) async fn run<'a>(cx: &mut DmlContext<'a>, plan: &'a InsertPlan) -> Re
     };
     let action = match &plan.on_duplicate {
         Some(update) => {
-            DuplicateKeyAction::Update(Box::new(DuplicateUpdate::new(&target, update, count > Some(1))))
+            DuplicateKeyAction::Update(Box::new(DuplicateUpdate::new(&target, update, count > Some(1))?))
         }
         None if plan.replace => DuplicateKeyAction::Replace,
         None => DuplicateKeyAction::Refuse,

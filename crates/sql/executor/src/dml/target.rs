@@ -11,10 +11,11 @@ use ilmenite_codec::key::{self, TableKey};
 use ilmenite_error::{Error, Result};
 use ilmenite_plan::{ResolvedTable, TargetTable};
 use ilmenite_store::TxnMode;
-use ilmenite_table::{OldRow, RowChange, RowOutcome, WritableTable, WriteOptions};
+use ilmenite_table::{OldRow, PartialUpdate, RowChange, RowOutcome, WritableTable, WriteOptions};
 use ilmenite_types::{Datum, TimeKind};
 use jiff::tz::TimeZone;
 
+use super::cascade::has_cascades;
 use super::context::DmlContext;
 use super::write_context::WriteContext;
 use crate::result::Row;
@@ -246,7 +247,7 @@ impl<'a> Target<'a> {
     pub(super) async fn reread(&self, cx: &mut DmlContext<'_>, row: &mut StoredRow) -> Result<bool> {
         let txn = cx.txn.lock()?;
         let current = match txn.buffered(&row.key) {
-            Some(own) => own.cloned(),
+            Some(own) => own,
             None if !txn.has_unbuffered_writes() => return Ok(true),
             None => {
                 let ts = match txn.mode() {
@@ -258,6 +259,26 @@ impl<'a> Target<'a> {
             }
         };
         Ok(current.map(|stored| row.stored = stored).is_some())
+    }
+
+    /// Returns the options for changing rows that the statement has read under its locks. See `WriteOptions::updated`.
+    pub(super) fn options_for_found<'o>(
+        &self,
+        cx: &DmlContext<'_>,
+        updated: Option<&'o PartialUpdate>,
+    ) -> WriteOptions<'o>
+    where
+        'a: 'o,
+    {
+        let info = self.table.info();
+        let may_cascade_back = has_cascades(info) && !info.foreign_keys.own.is_empty();
+        let may_be_stale =
+            self.has_stale_rows || self.retries_writes || cx.runs_programs() || may_cascade_back;
+        WriteOptions {
+            has_locked_old_rows: self.write.is_pessimistic && !may_be_stale,
+            updated,
+            ..self.write.options_utc()
+        }
     }
 
     /// Writes the changes and their cascades.

@@ -158,7 +158,7 @@ struct Updater<'a> {
 impl<'a> Updater<'a> {
     fn new(cx: &DmlContext<'a>, plan: &'a UpdatePlan, at: usize, is_immediate: bool) -> Result<Self> {
         let target = Target::among(cx, &plan.targets, at)?;
-        let mut assigner = RowAssigner::new(&target, &plan.assignments, &plan.checks, at);
+        let mut assigner = RowAssigner::new(&target, &plan.assignments, &plan.checks, at)?;
         assigner.stamps_early = (is_immediate && plan.leading_target.is_some()) || !plan.is_multi_table;
         assigner.stamps_late = plan.is_multi_table;
         if !plan.checks.is_empty()
@@ -192,7 +192,8 @@ impl<'a> Updater<'a> {
             return Ok(());
         }
         self.matched += 1;
-        let mut update = RowUpdate::new(&self.target, found)?;
+        let old = self.assigner.decode(&self.target, &found)?;
+        let mut update = RowUpdate::new(found, old);
         if !self
             .assigner
             .compute(cx, &mut self.target, &mut update, input)
@@ -237,7 +238,7 @@ impl<'a> Updater<'a> {
                     if let Some(Datum::UInt(number)) = new.pop() {
                         self.target.write.eval.row_number.store(number, Ordering::Relaxed);
                     }
-                    let old = self.target.decode(&found)?;
+                    let old = self.assigner.decode(&self.target, &found)?;
                     self.push(
                         cx,
                         RowUpdate {
@@ -291,7 +292,8 @@ impl<'a> Updater<'a> {
                     .iter()
                     .map(|batched| batched.row.0.as_change(&batched.row.1)),
             );
-            let mut outcomes = target.apply(cx, &changes, target.write.options_utc()).await?;
+            let options = target.options_for_found(cx, self.assigner.partial.as_deref());
+            let mut outcomes = target.apply(cx, &changes, options).await?;
             for batched in &batch.rows {
                 batched.resume(target.write.eval);
                 self.changed += u64::from(target.after_update(cx, &batched.row.0, outcomes.take()?).await?);

@@ -71,6 +71,8 @@ impl<'a> WriteContext<'a> {
             foreign_keys: self.env.settings.foreign_key_checks,
             partitions: self.partitions,
             catalog: Some(self.env.catalog),
+            has_locked_old_rows: false,
+            updated: None,
         }
     }
 

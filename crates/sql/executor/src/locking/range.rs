@@ -2,12 +2,12 @@
 //!
 //! 1. chooses a span from a *preview*, which is an unlocked read of the next entries (`plan_step`),
 //! 2. checks the span for other transactions' locks, and locks it if the store can (`lock_span`),
-//! 3. reads the span again at the latest timestamp (`step`), and
+//! 3. reads the span again at the latest timestamp, unless its table or index has not changed (`step`), and
 //! 4. locks the rows and entries that the range lock does not cover (`lock_entries`).
 //!
 //! None of these waits. A conflict shortens the span, and the cursor waits only if the conflict is at its very
 //! start (`resolve_conflict`). It therefore holds no lock beyond the awaited key, like InnoDB's row-by-row scan.
-//! The preview only affects the size of the steps, so it may be stale.
+//! A stale preview only affects the size of the steps.
 //!
 //! On a remote store, SKIP LOCKED omits steps 2 and 3, and drops all locked entries from the preview after a conflict.
 
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use ilmenite_error::{Error, Result};
-use ilmenite_store::{KeyRange, KvBatch, RowPredicate, Scan, ScanOptions, Timestamp};
+use ilmenite_store::{KeyRange, KvBatch, RowPredicate, Scan, ScanOptions, Timestamp, Transaction};
 use ilmenite_table::is_record_key;
 
 use super::ScanLock;
@@ -75,6 +75,9 @@ pub(crate) struct LockingCursor {
     preview_limit: usize,
     /// The timestamp of `source`.
     preview_ts: Timestamp,
+    /// If the preview has exactly the entries that a scan at that timestamp returns, the version of the transaction's
+    /// writes in it. The inner value is `None` if the scan does not read those.
+    exact_preview: Option<Option<u64>>,
     /// The most entries in the next step. It shrinks after a conflict, because more are likely to follow.
     max_step: usize,
     /// Limits a step whose index entries are locked with their rows.
@@ -95,6 +98,7 @@ impl LockingCursor {
             source: None,
             preview_limit: 0,
             preview_ts: Timestamp::ZERO,
+            exact_preview: None,
             max_step: BATCH_ROWS,
             fetch_size: FetchSize::default(),
             is_preview_complete: false,
@@ -178,7 +182,7 @@ impl LockingCursor {
         };
         if self.source.is_none() && !self.is_preview_complete {
             let spare = if lock.trusts_preview() { SKIPPED_ENTRIES } else { 0 };
-            self.preview_ts = view.ts;
+            (self.preview_ts, self.exact_preview) = (view.ts, Some(view.inspect(Transaction::version)));
             self.preview_limit = wanted
                 .saturating_add(spare)
                 .max(self.preview_limit.saturating_mul(PREVIEW_GROWTH));
@@ -208,6 +212,7 @@ impl LockingCursor {
             && let Some(predicate) = rules.predicate(lock)
         {
             predict_filter(&mut entries, &*predicate, view, lock).await?;
+            self.exact_preview = None;
         }
         (self.preview, self.conflicts_since_check) = (entries.into(), None);
         // An awaited key that no longer exists gets a step of its own, so that it cannot block the scan again.
@@ -219,6 +224,7 @@ impl LockingCursor {
                     .is_none_or(|first| self.precedes(key, &first.key))
         };
         if let Some(key) = self.awaited.iter().find(is_next).cloned() {
+            self.exact_preview = None;
             self.preview.push_front(Entry {
                 key,
                 is_rejected: true,
@@ -292,6 +298,12 @@ impl LockingCursor {
         }
     }
 
+    /// Returns whether reading a span that is free of other transactions' locks would repeat the preview.
+    fn is_preview_current(&self, view: ReadView<'_>) -> bool {
+        self.exact_preview == Some(view.inspect(Transaction::version))
+            && view.store.is_unchanged_since(&self.rest.start, self.preview_ts)
+    }
+
     async fn step(
         &mut self,
         lock: &ScanLock<'_>,
@@ -303,10 +315,12 @@ impl LockingCursor {
             Err(conflict) => return Ok(Err(conflict)),
         };
         let (mut ts, mut limit, mut entries) = (self.preview_ts, usize::MAX, Vec::new());
-        if lock.trusts_preview() {
-            entries.extend(self.preview.range(..count).cloned());
-        } else {
-            let view = lock.latest().await?;
+        // The timestamp precedes the question, so that no change can be at or before it unnoticed.
+        let latest = match lock.trusts_preview() {
+            true => None,
+            false => Some(lock.latest().await?),
+        };
+        if let Some(view) = latest.filter(|view| !self.is_preview_current(*view)) {
             (ts, limit) = (view.ts, count.max(wanted.min(2 * BATCH_ROWS)));
             let options = ScanOptions {
                 reverse: self.reverse,
@@ -319,6 +333,9 @@ impl LockingCursor {
                     rules.examine(entry, lock)
                 })?;
             }
+        } else {
+            ts = latest.map_or(ts, |view| view.ts);
+            entries.extend(self.preview.range(..count).cloned());
         }
         let read = entries.len();
         let mut acquired = match self.lock_entries(&mut entries, lock, ts).await? {

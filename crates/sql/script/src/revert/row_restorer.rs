@@ -86,6 +86,8 @@ impl RowRestorer {
             duplicates: DuplicateHandling::Ignore,
             partitions: None,
             catalog: Some(&ctx.engine.catalog),
+            has_locked_old_rows: true,
+            updated: None,
         }
     }
 

@@ -247,9 +247,9 @@ impl<'c> GroupCommitBatch<'c> {
         commit_ts: Timestamp,
         targets: &[Arc<VersionedKeyspace>],
     ) -> Vec<(UserKey, UserValue)> {
-        let mut entries = Vec::with_capacity(targets.len());
+        let (mut entries, mut buffer) = (Vec::with_capacity(targets.len()), Vec::new());
         for (w, keyspace) in request.versions.iter_mut().zip(targets) {
-            let (stored, raw) = w.take(commit_ts);
+            let (stored, raw) = w.take(keyspace, commit_ts, &mut buffer);
             if let Some(record) = &mut self.record {
                 record.write(&keyspace.name, &stored, Some(&raw[..]));
             }
@@ -311,6 +311,14 @@ impl<'c> GroupCommitBatch<'c> {
             true => PersistMode::SyncData,
             false => PersistMode::Buffer,
         };
+        // The changes are noted first, because the batch may be written despite an error.
+        for accepted in &self.accepted {
+            for same in accepted.keyspaces.chunk_by(Arc::ptr_eq) {
+                core.keyspaces
+                    .change_times
+                    .note(&same[0].prefix, accepted.commit_ts);
+            }
+        }
         let began = Instant::now();
         let batch = batch.durability(Some(mode));
         let outcome = core.commit_batch(self.record, batch, self.sync, |batch| apply(core, batch));
@@ -404,10 +412,10 @@ impl AcceptedRequest {
     }
 
     fn count_garbage(&self) {
-        for (w, keyspace) in self.queued.request.versions.iter().zip(&self.keyspaces) {
-            if w.garbage {
-                keyspace.garbage.add(1, self.commit_ts);
-            }
+        let mut versions = self.queued.request.versions.iter();
+        for same in self.keyspaces.chunk_by(Arc::ptr_eq) {
+            let garbage = versions.by_ref().take(same.len()).filter(|write| write.garbage);
+            same[0].garbage.add(garbage.count() as u64, self.commit_ts);
         }
     }
 }

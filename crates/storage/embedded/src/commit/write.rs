@@ -6,8 +6,8 @@ use bytes::Bytes;
 use fjall::{UserKey, UserValue};
 
 use crate::disk_space::WritePurpose;
-use crate::format::{self, SUFFIX_LEN};
-use crate::keyspaces::Keyspaces;
+use crate::format;
+use crate::keyspaces::{Keyspaces, VersionedKeyspace};
 use crate::read_watch::ReadWatch;
 use crate::staged::StagedCommit;
 use crate::transactions::Transactions;
@@ -20,9 +20,7 @@ pub(crate) const WRITE_OVERHEAD_BYTES: usize = 64;
 /// A write of an MVCC version or a lock record.
 pub(crate) struct VersionWrite {
     pub key: Bytes,
-    /// The key as encoded in fjall, followed by a placeholder for the commit timestamp.
-    stored: Vec<u8>,
-    raw: Vec<u8>,
+    raw: UserValue,
     /// Whether the write creates garbage: it may supersede an older version, or it is a delete marker or lock
     /// record.
     pub garbage: bool,
@@ -31,36 +29,32 @@ pub(crate) struct VersionWrite {
 impl VersionWrite {
     /// Creates a write of `raw`, which is a value in its stored encoding. `hides` specifies whether the key
     /// may have an older version.
-    pub(crate) fn new(keyspaces: &Keyspaces, key: Bytes, raw: Vec<u8>, hides: bool) -> Self {
-        let prefix = keyspaces.partition_of(&key);
-        let mut stored = Vec::with_capacity(key.len() + SUFFIX_LEN + 2);
-        if prefix.is_empty() {
-            format::encode_default(&key, &mut stored);
-        } else {
-            stored.extend_from_slice(&key[prefix.len()..]);
-        }
-        stored.extend_from_slice(&[0; SUFFIX_LEN]);
+    pub(crate) fn new(key: Bytes, raw: &[u8], hides: bool) -> Self {
         VersionWrite {
-            stored,
-            garbage: hides || raw[..] == [format::KIND_DELETE] || format::is_lock_record(&raw),
-            raw,
+            garbage: hides || *raw == [format::KIND_DELETE] || format::is_lock_record(raw),
+            raw: raw.into(),
             key,
         }
     }
 
-    /// Takes the encoded key and value out of this write, after filling in `ts` as the key's commit
-    /// timestamp. It can be called only once.
-    pub(crate) fn take(&mut self, ts: Timestamp) -> (UserKey, UserValue) {
-        let mut stored = std::mem::take(&mut self.stored);
-        debug_assert!(stored.len() > SUFFIX_LEN, "a write is taken once");
-        let suffix_at = stored.len() - SUFFIX_LEN;
-        stored[suffix_at..].copy_from_slice(&format::suffix(ts));
-        (stored.into(), std::mem::take(&mut self.raw).into())
+    /// Returns the key of the entry at `ts` in the write's keyspace, and takes the value out of this write. It can be
+    /// called only once.
+    pub(crate) fn take(
+        &mut self,
+        keyspace: &VersionedKeyspace,
+        ts: Timestamp,
+        buffer: &mut Vec<u8>,
+    ) -> (UserKey, UserValue) {
+        debug_assert!(!self.raw.is_empty(), "a write is taken once");
+        buffer.clear();
+        keyspace.encode_key(&self.key, buffer);
+        buffer.extend_from_slice(&format::suffix(ts));
+        (buffer[..].into(), std::mem::take(&mut self.raw))
     }
 
-    /// Returns the bytes of the entry's key and value.
+    /// Returns the approximate bytes of the entry's key and value.
     pub(crate) fn entry_bytes(&self) -> usize {
-        self.stored.len() + self.raw.len()
+        self.key.len() + self.raw.len()
     }
 
     fn has_value(&self) -> bool {

@@ -168,6 +168,10 @@ impl StagedCommit {
                 .iter()
                 .filter_map(|prefix| self.keyspaces.lookup(prefix));
             written.for_each(|keyspace| keyspace.clear_caches());
+            if let PieceStatus::Committed(ts) = fate {
+                let times = &self.keyspaces.change_times;
+                partitions.iter().for_each(|prefix| times.note(prefix, ts));
+            }
         };
         self.keyspaces
             .staged

@@ -110,11 +110,16 @@ pub(crate) fn first_staged(
 
 /// Returns the first key that has a staged write from another active transaction, and that transaction's
 /// start timestamp.
-fn find_holder(core: &Core, view: &View, keys: &[Bytes]) -> Result<Option<(Vec<u8>, Timestamp)>> {
+pub(crate) fn find_holder(
+    core: &Core,
+    view: &View,
+    keys: &[impl AsRef<[u8]>],
+) -> Result<Option<(Vec<u8>, Timestamp)>> {
     if !view.times.has_other_active_writers() {
         return Ok(None);
     }
-    for key in keys {
+    let may_be_staged = |key: &&[u8]| view.times.has_other_writers_in(core.keyspaces.partition_of(key));
+    for key in keys.iter().map(AsRef::as_ref).filter(may_be_staged) {
         if let Some(holder) = read::staged_by(&core.keyspaces, view, key)? {
             return Ok(Some((key.to_vec(), holder)));
         }

@@ -4,24 +4,22 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use ilmenite_boxed_async::boxed_async;
 
+use super::piece::{self, PartitionWrites};
 use super::rows;
 use super::wait::end_key;
 use crate::commit;
 use crate::core::Core;
 use crate::disk_space::WritePurpose;
 use crate::format;
-use crate::ingest::EmbeddedIngest;
 use crate::key_gap::KeyGapCache;
-use crate::read;
+use crate::lookup;
 use crate::scan::EmbeddedScan;
 use ilmenite_store::{
-    Check, Ingest, KeyRange, KvBatch, LockKind, Mutation, Result, Scan, ScanOptions, StagedWrites, Timestamp,
+    KeyRange, LockKind, Mutation, Result, Scan, ScanOptions, StagedWrites, Timestamp, WriteRun,
 };
-
-/// The approximate size of each batch passed to the ingest.
-const BATCH_BYTES: usize = 1 << 20;
 
 /// The handle through which a large transaction stores writes before it commits, as returned by
 /// `Store::stage`.
@@ -44,47 +42,21 @@ impl EmbeddedStage {
         }
     }
 
-    /// Registers a new piece (a set of staged writes) and returns its timestamp. The transaction must already
+    /// Registers a new piece (a set of staged writes), and begins to write it. The transaction must already
     /// have locked the piece's keys.
-    async fn begin_piece(&mut self, partitions: &[Bytes], writing: &Arc<()>) -> Result<Timestamp> {
+    async fn begin_piece(&mut self, writes: Vec<PartitionWrites>) -> Result<BoxFuture<'static, Result<()>>> {
+        let purpose = match writes.iter().all(PartitionWrites::only_deletes) {
+            true => WritePurpose::Removal,
+            false => WritePurpose::Data,
+        };
+        self.core.check_space(purpose)?;
         let locks = &self.core.transactions.locks;
         locks.try_lock(self.start_ts, &end_key(self.start_ts), LockKind::Exclusive)?;
-        let ts = self.core.oracle.piece_timestamp().await?;
+        let (ts, writing) = (self.core.oracle.piece_timestamp().await?, Arc::new(()));
         self.pieces.push(Some(ts));
-        rows::add(&self.core, ts, self.start_ts, partitions, writing).await?;
-        Ok(ts)
-    }
-
-    /// Ingests the mutations that a large transaction stages for one table or index.
-    async fn ingest(
-        &self,
-        ts: Timestamp,
-        prefix: &Bytes,
-        of: &[Mutation],
-        purpose: WritePurpose,
-        writing: &Arc<()>,
-    ) -> Result<()> {
-        let keyspaces = &self.core.keyspaces;
-        let range = KeyRange::prefix(prefix);
-        let ingest = EmbeddedIngest::of_piece(self.core.clone(), range, ts, purpose, writing.clone())?;
-        let mut ingest = Box::new(ingest);
-        let mut batch = KvBatch::new();
-        let mut garbage = 0;
-        for mutation in of {
-            batch.push(&mutation.key, &format::encode_value(mutation.value.as_deref()));
-            // Any write but a checked insert may supersede a version.
-            garbage += u64::from(mutation.value.is_none() || mutation.check != Check::MustNotExist);
-            if batch.bytes() >= BATCH_BYTES {
-                ingest.write(&batch).await?;
-                batch.clear();
-            }
-        }
-        ingest.write(&batch).await?;
-        ingest.finish().await?;
-        if let Some(keyspace) = keyspaces.lookup(prefix) {
-            keyspace.garbage.add(garbage, ts);
-        }
-        Ok(())
+        let partitions = Vec::from_iter(writes.iter().map(|writes| writes.prefix.clone()));
+        rows::add(&self.core, ts, self.start_ts, &partitions, &writing).await?;
+        piece::begin(&self.core, ts, purpose, writes, writing)
     }
 }
 
@@ -93,13 +65,6 @@ impl StagedWrites for EmbeddedStage {
     async fn write(&mut self, mutations: Vec<Mutation>) -> Result<Vec<Mutation>> {
         let core = self.core.clone();
         core.check_open()?;
-        let removes = mutations.iter().all(|m| m.value.is_none());
-        let purpose = if removes {
-            WritePurpose::Removal
-        } else {
-            WritePurpose::Data
-        };
-        core.check_space(purpose)?;
         let keyspaces = &core.keyspaces;
         let is_small = |m: &Mutation| keyspaces.partition_of(&m.key).is_empty();
         // Keys that belong to no table or index are few. They are returned to the caller, which keeps them in
@@ -117,30 +82,34 @@ impl StagedWrites for EmbeddedStage {
         let view = keyspaces.view_of(self.start_ts);
         let mut gap = KeyGapCache::for_keys(mutations.len());
         for (mutation, existed) in mutations.iter().zip(existed) {
+            format::check_key(&mutation.key)?;
+            format::check_value(mutation.value.as_deref().unwrap_or_default())?;
             commit::check(&core, self.start_ts, mutation, existed, &view, &mut gap)?;
         }
         drop(view);
 
-        let of_one =
-            |a: &Mutation, b: &Mutation| keyspaces.partition_of(&a.key) == keyspaces.partition_of(&b.key);
-        // Copy the prefixes. They stay in the registry of staged writes long after the commit, and a slice of
-        // a key would keep the key's whole shared buffer alive.
-        let partitions: Vec<Bytes> = mutations
-            .chunk_by(of_one)
-            .map(|of| Bytes::copy_from_slice(keyspaces.partition_of(&of[0].key)))
-            .collect();
-        let writing = Arc::new(());
-        let ts = self.begin_piece(&partitions, &writing).await?;
-        for (prefix, of) in partitions.iter().zip(mutations.chunk_by(of_one)) {
-            self.ingest(ts, prefix, of, purpose, &writing).await?;
-        }
+        let keys = mutations.iter().map(|m| &m.key);
+        let keys = Vec::from_iter(keys.filter(|key| !self.kept_locks.contains(*key)).cloned());
+        let writes = PartitionWrites::of_mutations(keyspaces, mutations);
+        self.begin_piece(writes).await?.await?;
         // The locks can be released, because a competing writer now finds the uncommitted versions and waits
         // for this transaction to end.
         drop(held);
-        let keys = mutations.into_iter().map(|m| m.key);
-        let keys: Vec<Bytes> = keys.filter(|key| !self.kept_locks.contains(key)).collect();
         locks.unlock(self.start_ts, Some(&keys));
         Ok(small)
+    }
+
+    async fn begin_runs(&mut self, runs: Vec<WriteRun>) -> Result<BoxFuture<'static, Result<()>>> {
+        self.core.check_open()?;
+        self.begin_piece(PartitionWrites::of_runs(&runs)).await
+    }
+
+    fn release_staged_keys(&self, runs: &[WriteRun]) {
+        let locks = &self.core.transactions.locks;
+        let is_staged =
+            |key: &Bytes| runs.iter().any(|run| run.contains(key)) && !self.kept_locks.contains(key);
+        let keys = Vec::from_iter(locks.keys_of(self.start_ts).into_iter().filter(is_staged));
+        locks.unlock(self.start_ts, Some(&keys));
     }
 
     fn keep_locks(&mut self, keys: &[Bytes]) {
@@ -160,11 +129,12 @@ impl StagedWrites for EmbeddedStage {
         self.core.check_open()?;
         let view = self.core.keyspaces.view_of(self.start_ts);
         self.core.gc.check_readable(ts)?;
-        let value = |key: &Bytes| {
-            let newest = read::newest(&self.core.keyspaces, &view, key, ts)?;
-            Ok(newest.and_then(|v| v.value))
-        };
-        keys.iter().map(value).collect()
+        let mut values = vec![None; keys.len()];
+        lookup::for_each_version((&self.core.keyspaces, &view), keys, ts, |at, _, value| {
+            values[at] = value.map(Bytes::copy_from_slice);
+            true
+        })?;
+        Ok(values)
     }
 
     fn scan(&self, range: KeyRange, ts: Timestamp, options: ScanOptions) -> Result<Box<dyn Scan>> {

@@ -99,5 +99,5 @@ pub(super) fn version_of(keyspaces: &Keyspaces, key: &Bytes) -> Result<VersionWr
             ));
         }
     };
-    Ok(VersionWrite::new(keyspaces, key.clone(), raw, lock.hides))
+    Ok(VersionWrite::new(key.clone(), &raw, lock.hides))
 }

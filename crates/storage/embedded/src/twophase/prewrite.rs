@@ -11,7 +11,6 @@ use super::persistence::FinalStatus;
 use super::record::{LockKind, LockRecord};
 use super::{Guard, TwoPhase};
 use crate::commit::write::{CommitAt, PlainWrite, VersionWrite, WriteRequest};
-use crate::keyspaces::Keyspaces;
 use crate::staged::View;
 use crate::transactions::Transactions;
 use crate::{commit, format, read};
@@ -113,13 +112,13 @@ struct AcceptedMutation<'m> {
 }
 
 impl AcceptedMutation<'_> {
-    fn version(&self, keyspaces: &Keyspaces) -> VersionWrite {
+    fn version(&self) -> VersionWrite {
         let raw = match self.lock.kind {
             LockKind::Put => format::encode_value(Some(self.value)),
             LockKind::Delete => format::encode_value(None),
             LockKind::Lock | LockKind::Pessimistic => format::encode_lock_record(),
         };
-        VersionWrite::new(keyspaces, self.key.clone(), raw, self.lock.hides)
+        VersionWrite::new(self.key.clone(), &raw, self.lock.hides)
     }
 }
 
@@ -211,7 +210,7 @@ impl TwoPhase {
         let guard = guard.clone();
         let keys: Vec<Bytes> = accepted.iter().map(|a| a.key.clone()).collect();
         let request = WriteRequest {
-            versions: accepted.iter().map(|a| a.version(&self.core.keyspaces)).collect(),
+            versions: accepted.iter().map(AcceptedMutation::version).collect(),
             rows: Vec::new(),
             preconditions: Vec::new(),
             watch: None,

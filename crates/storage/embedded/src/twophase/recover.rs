@@ -79,7 +79,7 @@ fn settle(core: &Core) -> Result<()> {
                     let key = Bytes::copy_from_slice(&key);
                     let mut write = version_of(&core.keyspaces, &key)?;
                     let keyspace = core.keyspaces.obtain(core.keyspaces.partition_of(&key), &pin)?;
-                    let (stored, raw) = write.take(ts);
+                    let (stored, raw) = write.take(&keyspace, ts, &mut Vec::new());
                     keyspace.insert(&mut batch, stored, raw);
                     committed += 1;
                 }

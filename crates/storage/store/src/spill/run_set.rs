@@ -10,11 +10,12 @@ use bytes::Bytes;
 use ilmenite_base::off_the_runtime;
 
 use super::directory::SpillDir;
-use super::key_filter::KeyFilter;
 use super::run::{Run, RunCursor, RunWriter};
 use super::write::Write;
-use crate::{KeyRange, Result};
+use crate::{KeyFilter, KeyHash, KeyRange, Result};
 
+/// The number of keys for which the filter is made, which then has 2 MiB.
+const FILTER_KEYS: usize = 1_398_000;
 /// The number of runs of one tier that are merged into a run of the next tier.
 pub(super) const MERGE_WIDTH: usize = 16;
 /// The number of bytes that are written between two chances to cancel the work.
@@ -34,7 +35,7 @@ pub(crate) struct RunSet {
     /// The runs, oldest first.
     members: Vec<Member>,
     /// The keys that were ever added, including those that were rolled back.
-    filter: KeyFilter,
+    filter: Option<KeyFilter>,
 }
 
 impl RunSet {
@@ -55,7 +56,8 @@ impl RunSet {
         let (mut members, mut filter) = (self.members.clone(), self.filter.clone());
         off_the_runtime(|| {
             versions.sort_unstable_by(|a, b| (&a.0, a.1.epoch).cmp(&(&b.0, b.1.epoch)));
-            versions.iter().for_each(|(key, _)| filter.add(key));
+            let filter = filter.get_or_insert_with(|| KeyFilter::for_keys(FILTER_KEYS));
+            versions.iter().for_each(|(key, _)| filter.add(KeyHash::of(key)));
         });
         members.push(write_run(dir, versions.into_iter().map(Ok), 0).await?);
         while let Some(first) = members.len().checked_sub(MERGE_WIDTH)
@@ -78,7 +80,8 @@ impl RunSet {
 
     /// Returns the value of the key's latest write, if there is one. `Some(None)` is a deletion.
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Option<Bytes>>> {
-        if self.is_empty() || !self.filter.may_contain(key) {
+        let may_contain = |filter: &KeyFilter| filter.may_contain(KeyHash::of(key));
+        if self.is_empty() || !self.filter.as_ref().is_some_and(may_contain) {
             return Ok(None);
         }
         let range = KeyRange::point(key);

@@ -1,18 +1,47 @@
 //! Lists the changes of a transaction that is about to commit, wherever its writes are.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 
 use super::{Transaction, bounds};
-use crate::{KeyChange, KeyRange, Result, ScanDiff, ScanOptions, Timestamp};
+use crate::{KeyChange, KeyRange, Result, ScanDiff, ScanOptions, Timestamp, WriteBlock};
 
 /// The number of keys that are read together.
 const PAGE_KEYS: usize = 1024;
 /// The size at which a page of staged changes ends.
 const PAGE_BYTES: usize = 4 << 20;
+/// The most memory for old values. Further ones are read again.
+const OLD_VALUE_BYTES: usize = 4 << 20;
 
 impl Transaction {
+    /// Lets the writers of blocks supply their old values, so that `next_changes` need not read them.
+    pub fn keep_old_values(&mut self) {
+        self.old_values.get_or_insert_default();
+    }
+
+    pub fn wants_old_values(&self) -> bool {
+        let has_room = self
+            .old_values
+            .as_ref()
+            .is_some_and(|kept| kept.bytes() < OLD_VALUE_BYTES);
+        has_room && !self.has_unbuffered_writes()
+    }
+
+    /// Supplies the present values of locked keys, which must be written next. A deletion stands for no value.
+    pub fn note_old_values(&mut self, block: WriteBlock) {
+        let are_committed = !self.runs.may_intersect(&block) && !self.has_single_writes_among(&block);
+        if let Some(kept) = self
+            .old_values
+            .as_mut()
+            .filter(|kept| are_committed && kept.has_room_for(&block))
+        {
+            kept.add(
+                block.into(),
+                self.epoch,
+                self.oldest_savepoint.unwrap_or(u64::MAX),
+            );
+        }
+    }
+
     /// Returns the first changes in `rest`, which must be within one table or index, and removes their keys from it.
     /// `None` marks the end. The old values are read at `ts`, which must follow the transaction's last write. A key that
     /// was written with its old value is included, unless it was staged.
@@ -36,7 +65,13 @@ impl Transaction {
             return Ok(None);
         };
         rest.start = [&last[..], &[0]].concat().into();
-        let old = self.store.batch_get(&keys, ts).await?;
+        let known = Vec::from_iter(keys.iter().map(|key| self.old_values.as_ref()?.get(key)));
+        let unknown = keys.iter().zip(&known).filter(|(_, old)| old.is_none());
+        let mut read = match Vec::from_iter(unknown.map(|(key, _)| key.clone())) {
+            unknown if unknown.is_empty() => Vec::new().into_iter(),
+            unknown => self.store.batch_get(&unknown, ts).await?.into_iter(),
+        };
+        let old = known.into_iter().map(|old| old.or_else(|| read.next()).flatten());
         let changes =
             (keys.into_iter().zip(old).zip(new)).map(|((key, old), new)| KeyChange { key, old, new });
         Ok(Some(
@@ -46,15 +81,20 @@ impl Transaction {
         ))
     }
 
-    /// Returns at least the first `PAGE_KEYS` buffered or spilled writes in a range.
-    fn first_writes(&self, range: &KeyRange) -> Result<BTreeMap<Bytes, Option<Bytes>>> {
-        let mut writes = BTreeMap::new();
+    /// Returns at least the first `PAGE_KEYS` buffered or spilled writes in a range, in key order.
+    fn first_writes(&self, range: &KeyRange) -> Result<Vec<(Bytes, Option<Bytes>)>> {
+        let buffered = self.writes.range::<Bytes, _>(bounds(range)).take(PAGE_KEYS);
+        let mut writes = Vec::from_iter(buffered.map(|(key, write)| (key.clone(), write.value.clone())));
+        if let Some(mut runs) = self.runs.scan(range, false) {
+            writes.extend(std::iter::from_fn(|| runs.next_change()).take(PAGE_KEYS));
+        }
         for spilled in self.spill.runs.scan(range, false)?.take(PAGE_KEYS) {
             let (key, write) = spilled?;
-            writes.insert(key, write.value);
+            writes.push((key, write.value));
         }
-        let buffered = self.writes.range::<Bytes, _>(bounds(range)).take(PAGE_KEYS);
-        writes.extend(buffered.map(|(key, write)| (key.clone(), write.value.clone())));
+        // The newest write of a key is first.
+        writes.sort_by(|a, b| a.0.cmp(&b.0));
+        writes.dedup_by(|a, b| a.0 == b.0);
         Ok(writes)
     }
 

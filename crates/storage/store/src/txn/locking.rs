@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 
 use super::locker::REMEMBERED_LOCKS;
 use super::{Locker, Savepoint, Transaction, TxnMode};
-use crate::{LockKind, LockObserver, LockRequest, LockedKeys, Result, Timestamp};
+use crate::{KeyRange, LockKind, LockObserver, LockRequest, LockedKeys, Result, Timestamp};
 
 impl Transaction {
     pub fn locker(&self) -> &Arc<Locker> {
@@ -93,7 +93,9 @@ impl Transaction {
         // Fast path for loading rows in key order: one range lookup shows that none of the keys is buffered.
         let is_unbuffered = match (keys.iter().min(), keys.iter().max()) {
             (Some(first), Some(last)) if first < last => {
+                let range = || KeyRange::new(first.clone(), KeyRange::point(&last[..]).end);
                 self.writes.range::<Bytes, _>(first..=last).next().is_none()
+                    && (self.runs.is_empty() || self.runs.scan(&range(), false).is_none())
             }
             _ => false,
         };

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use ilmenite_boxed_async::boxed_async;
 
 use crate::spill::MergedRuns;
-use crate::{FallibleIter, KvBatch, Result, Scan, ScanOptions};
+use crate::{FallibleIter, KvBatch, Result, RunMerge, Scan, ScanOptions};
 
 /// A key with its new value, or `None` to hide the key.
 type Change = (Bytes, Option<Bytes>);
@@ -26,6 +26,13 @@ impl Overlay {
             max_len: changes.len(),
             changes: Box::new(changes.into_iter().map(Ok)),
         })
+    }
+
+    pub(super) fn of_runs(mut writes: RunMerge) -> Overlay {
+        Overlay {
+            max_len: writes.max_len(),
+            changes: Box::new(std::iter::from_fn(move || writes.next_change().map(Ok))),
+        }
     }
 
     pub(super) fn of_spilled(writes: MergedRuns) -> Option<Overlay> {

@@ -52,7 +52,11 @@ impl Transaction {
         ts: Timestamp,
         max_bytes: usize,
     ) -> Result<Option<Vec<Option<Bytes>>>> {
-        if self.writes.is_empty() && self.spill.runs.is_empty() && self.corrections(ts).is_none() {
+        if self.writes.is_empty()
+            && self.runs.is_empty()
+            && self.spill.runs.is_empty()
+            && self.corrections(ts).is_none()
+        {
             return self.read(keys, ts, max_bytes).await;
         }
         let mut own = Vec::with_capacity(keys.len());

@@ -13,7 +13,7 @@ use bytes::Bytes;
 
 use super::Transaction;
 use crate::read_log::TABLE_PREFIX_BYTES;
-use crate::{KeyRange, Timestamp};
+use crate::{KeyRange, Timestamp, WriteBlock, WriteRun};
 
 /// The memory limit for row keys recorded between two reads, which is about a million keys. Further keys are
 /// recorded as one range per table.
@@ -70,6 +70,12 @@ impl SnapshotCorrections {
         self.overflow.add(key);
     }
 
+    pub(super) fn note_block(&mut self, block: &WriteBlock) {
+        if (self.is_row)(block.key(0)) {
+            block.keys().for_each(|key| self.note(key));
+        }
+    }
+
     pub(super) fn note_spilled(&mut self, key: &[u8]) {
         if (self.is_row)(key) {
             self.spilled.add(key);
@@ -100,6 +106,12 @@ impl SnapshotCorrections {
     pub(super) fn give_way(&mut self, key: &[u8]) {
         self.shown.remove(key);
         self.hidden.remove(key);
+    }
+
+    /// Works like `give_way` for all keys of a run.
+    pub(super) fn give_way_to_run(&mut self, run: &WriteRun) {
+        self.shown.retain(|key, _| !run.contains(key));
+        self.hidden.retain(|key| !run.contains(key));
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {

@@ -89,7 +89,7 @@ impl Transaction {
                 .with(&dir, self.buffered_versions(), oldest_savepoint);
             self.spill.runs = runs.await?;
             for key in std::mem::take(&mut self.writes).into_keys() {
-                self.large.count_write(&key);
+                self.large.count_writes(&key, 1);
                 if let Some(snapshot) = &mut self.snapshot {
                     snapshot.note_spilled(&key);
                 }

@@ -1,17 +1,23 @@
 //! Support for large transactions. If the engine supports it, the write buffer is moved to the store in
 //! pieces as staged writes, which the commit later makes visible. For other engines, see `spilling`.
+//!
+//! A piece of runs is written in the background, while the statement computes its next rows. The runs stay in the
+//! buffer and locked until then. At most one piece is in progress, so pieces are ordered like their writes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use ilmenite_base::memory::{self, MemoryReservation, MemoryTracker};
+use parking_lot::Mutex;
 
 use super::locker::REMEMBERED_LOCKS;
 use super::{Savepoint, Transaction, Undo, write_bytes};
 use crate::read_log::TABLE_PREFIX_BYTES;
 use crate::spill::Write;
+use crate::write_run::RunSelection;
 use crate::{Check, Error, KeyRange, Mutation, Result, StagedWrites};
 
 /// The buffer size at which writes are spilled to the store. It is capped at 1/`STAGE_MEMORY_DIVISOR` of the
@@ -22,6 +28,24 @@ const STAGE_MEMORY_DIVISOR: u64 = 64;
 pub(super) static STAGE_AT: LazyLock<usize> = LazyLock::new(|| match memory::limit() {
     Some(limit) => STAGE_BYTES.min((limit / STAGE_MEMORY_DIVISOR) as usize),
     None => STAGE_BYTES,
+});
+/// The size at which runs are staged, and its share of the memory limit. Runs are staged without copies. Each piece of
+/// runs that overlap adds a sorted run to their table or index, so such pieces should be few.
+const STAGE_RUN_BYTES: usize = 24 * COMMIT_RUN_BYTES;
+const STAGE_RUN_MEMORY_DIVISOR: u64 = 16;
+/// The size at which an ascending run is staged.
+const ASCENDING_BYTES: usize = 3 * COMMIT_RUN_BYTES;
+/// The size from which a commit stages its runs. Files take several syncs, but then a fraction of the time for each key.
+/// Debug builds stage early, so that many tests reach that code.
+const COMMIT_RUN_BYTES: usize = if cfg!(debug_assertions) {
+    256 << 10
+} else {
+    4 << 20
+};
+
+static STAGE_RUNS_AT: LazyLock<usize> = LazyLock::new(|| match memory::limit() {
+    Some(limit) => STAGE_RUN_BYTES.min((memory::sizing_bytes(limit) / STAGE_RUN_MEMORY_DIVISOR) as usize),
+    None => STAGE_RUN_BYTES,
 });
 /// The step size in which the buffer's memory is charged to its session. A buffer within the first step is
 /// small enough to go untracked.
@@ -34,6 +58,8 @@ pub(super) struct StagingState {
     memory: Option<MemoryReservation>,
     /// The staging area in the store for spilled writes.
     pub stage: Option<Box<dyn StagedWrites>>,
+    /// The end of the piece that has the buffer's frozen runs. The mutex only makes the transaction `Sync`.
+    piece: Option<Mutex<BoxFuture<'static, Result<()>>>>,
     /// The number of times that the buffer has been spilled.
     pub times: usize,
     /// For each key prefix, one sample key and the number of staged writes.
@@ -61,15 +87,15 @@ pub(super) struct StagingState {
 }
 
 impl StagingState {
-    /// Counts a write that leaves the buffer.
-    pub(super) fn count_write(&mut self, key: &[u8]) {
+    /// Counts writes that leave the buffer, and that belong to the same table or index as `key`.
+    pub(super) fn count_writes(&mut self, key: &[u8], count: u64) {
         let prefix = &key[..key.len().min(TABLE_PREFIX_BYTES)];
         match self.groups.get_mut(prefix) {
-            Some((_, writes)) => *writes += 1,
+            Some((_, writes)) => *writes += count,
             // Copy the key, because it may be a slice that keeps a large buffer alive.
             None => drop(
                 self.groups
-                    .insert(prefix.to_vec(), (Bytes::copy_from_slice(key), 1)),
+                    .insert(prefix.to_vec(), (Bytes::copy_from_slice(key), count)),
             ),
         }
     }
@@ -195,11 +221,39 @@ impl Transaction {
         if self.spill.is_enabled() {
             return self.spill_large().await;
         }
-        if self.bytes < *STAGE_AT || self.large.in_batch || self.large.in_memory || self.large.has_savepoints
-        {
+        if self.large.in_batch || self.large.in_memory || self.large.has_savepoints {
             return Ok(());
         }
-        self.stage_all().await
+        if self.bytes >= *STAGE_AT {
+            return self.stage(RunSelection::ALL, true).await;
+        } else if self.runs.is_empty() {
+            return Ok(());
+        }
+        if let Some(result) = self
+            .large
+            .piece
+            .as_mut()
+            .and_then(|piece| piece.get_mut().now_or_never())
+        {
+            self.end_piece(result)?;
+        }
+        let (bytes, ascending) = (
+            self.runs.unfrozen_bytes(),
+            ASCENDING_BYTES.min(*STAGE_RUNS_AT / 2),
+        );
+        let is_short_of_memory = || {
+            self.large
+                .memory
+                .as_ref()
+                .is_some_and(MemoryReservation::should_spill)
+        };
+        let ascending = RunSelection::Ascending(ascending);
+        if bytes >= *STAGE_RUNS_AT || (bytes >= ROOM_BYTES && is_short_of_memory()) {
+            self.stage(RunSelection::ALL, false).await?;
+        } else if self.runs.has(ascending) {
+            self.stage(ascending, false).await?;
+        }
+        Ok(())
     }
 
     /// Spills a large remaining buffer before the commit, because a commit blocks all other commits while it
@@ -209,9 +263,12 @@ impl Transaction {
     /// before computing the limit.
     pub async fn before_commit(&mut self) -> Result<()> {
         let large_bytes = if self.has_pieces() { ROOM_BYTES } else { *STAGE_AT };
-        if self.bytes >= large_bytes && !self.large.in_memory {
-            self.stage_all().await?;
+        let has_large_map = self.bytes >= large_bytes;
+        let has_large_runs = self.runs.unfrozen_bytes() >= COMMIT_RUN_BYTES.min(large_bytes);
+        if (has_large_map || has_large_runs) && !self.large.in_memory {
+            self.stage(RunSelection::ALL, has_large_map).await?;
         }
+        self.await_piece().await?;
         self.check_whole()
     }
 
@@ -227,6 +284,8 @@ impl Transaction {
         self.undo.clear();
         self.writes.clear();
         self.bytes = 0;
+        self.large.piece = None;
+        self.roll_back_runs(0);
         self.large.times = savepoint.times;
         let before = self.large.before_statement.take();
         // If `REMEMBERED_LOCKS` was reached, some locks of earlier statements were not recorded, and undoing
@@ -248,13 +307,16 @@ impl Transaction {
     }
 
     pub(super) fn release_buffer_memory(&mut self) {
+        let room = self.buffered_bytes().next_multiple_of(ROOM_BYTES);
         if let Some(memory) = &mut self.large.memory {
-            memory.reset();
+            memory.shrink_to(if room > ROOM_BYTES { room as u64 } else { 0 });
         }
-        self.room_bytes = self.limit_bytes.min(ROOM_BYTES);
+        self.room_bytes = self.room_bytes.min(room.max(ROOM_BYTES));
     }
 
-    fn stage_all(&mut self) -> BoxFuture<'_, Result<()>> {
+    /// Stages the writes of earlier statements, and then the selected runs. `with_map` adds the statement's single
+    /// writes, and requires all runs.
+    fn stage(&mut self, runs: RunSelection, with_map: bool) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             self.check_whole()?;
             if self.large.stage.is_none() {
@@ -263,6 +325,7 @@ impl Transaction {
             if self.large.stage.is_none() {
                 return Ok(());
             }
+            self.await_piece().await?;
             // Staged writes are read from the store, so cached values of their keys become stale.
             {
                 let mut locks = self.locker.state.lock();
@@ -270,9 +333,12 @@ impl Transaction {
                 locks.has_staged_writes = true;
             }
             self.clear_prefetched();
-            let of_statement = match self.large.before_statement {
-                None if !self.large.of_one_statement => self.split_off_statement(),
-                _ => std::mem::take(&mut self.writes),
+            let (of_statement, since) = match self.large.before_statement {
+                None if !self.large.of_one_statement => (
+                    self.split_off_statement(),
+                    self.oldest_savepoint.unwrap_or(u64::MAX),
+                ),
+                _ => (std::mem::take(&mut self.writes), 0),
             };
             // The writes left in the buffer belong to earlier statements. There are none if the current statement
             // has already spilled.
@@ -280,6 +346,7 @@ impl Transaction {
             self.begin_new_buffer();
             // Mark the transaction as broken until the spill completes, in case it fails or is cancelled.
             self.large.broken = true;
+            self.begin_piece(RunSelection::Before(since)).await?;
             self.persist_writes(earlier).await?;
             if let (Some(stage), None) = (&mut self.large.stage, self.large.before_statement) {
                 let locks = self.locker.state.lock();
@@ -288,11 +355,61 @@ impl Transaction {
                 stage.keep_locks(&locked);
                 self.large.before_statement = Some(stage.written());
             }
-            self.persist_writes(of_statement).await?;
+            self.begin_piece(runs).await?;
+            match with_map {
+                true => self.persist_writes(of_statement).await?,
+                false => self.keep_writes(of_statement),
+            }
             self.large.broken = false;
             self.release_buffer_memory();
             Ok(())
         })
+    }
+
+    /// Begins to stage the selected runs, if there are any. No piece may be in progress.
+    async fn begin_piece(&mut self, selection: RunSelection) -> Result<()> {
+        let runs = self.runs.freeze(selection);
+        for block in runs.iter().flat_map(|run| run.blocks()) {
+            self.large.count_writes(block.key(0), block.len() as u64);
+        }
+        if let Some(stage) = self.large.stage.as_mut().filter(|_| !runs.is_empty()) {
+            self.large.piece = Some(Mutex::new(stage.begin_runs(runs).await?));
+        }
+        Ok(())
+    }
+
+    async fn await_piece(&mut self) -> Result<()> {
+        let Some(piece) = &mut self.large.piece else {
+            return Ok(());
+        };
+        let result = piece.get_mut().await;
+        self.end_piece(result)
+    }
+
+    /// Removes the runs of a piece that has ended from the buffer. Their staged versions now act as their locks.
+    fn end_piece(&mut self, result: Result<()>) -> Result<()> {
+        self.large.piece = None;
+        result.inspect_err(|_| self.large.broken = true)?;
+        let staged = self.runs.remove_frozen();
+        self.update_run_locks();
+        self.locker.forget_values();
+        self.clear_prefetched();
+        if let Some(snapshot) = &mut self.snapshot {
+            staged.iter().for_each(|run| snapshot.give_way_to_run(run));
+        }
+        if let Some(stage) = &self.large.stage {
+            stage.release_staged_keys(&staged);
+        }
+        self.release_buffer_memory();
+        Ok(())
+    }
+
+    /// Returns writes that are not staged to the map.
+    fn keep_writes(&mut self, writes: impl IntoIterator<Item = (Bytes, Write)>) {
+        for (key, write) in writes {
+            self.bytes += write_bytes(&key, write.value.as_ref());
+            self.writes.insert(key, write);
+        }
     }
 
     /// Removes the current statement's writes from the buffer, using the undo log, and returns them.
@@ -317,8 +434,10 @@ impl Transaction {
         of_statement
     }
 
+    /// Stages single writes, after the piece that is in progress.
     async fn persist_writes(&mut self, writes: BTreeMap<Bytes, Write>) -> Result<()> {
-        writes.keys().for_each(|key| self.large.count_write(key));
+        self.await_piece().await?;
+        writes.keys().for_each(|key| self.large.count_writes(key, 1));
         let Some(stage) = &mut self.large.stage else {
             return Ok(());
         };
@@ -339,15 +458,11 @@ impl Transaction {
             kept.extend(stage.write(piece).await?);
         }
         self.large.kept |= !kept.is_empty();
-        for Mutation { key, value, check } in kept {
-            self.bytes += write_bytes(&key, value.as_ref());
-            let write = Write {
-                value,
-                check,
-                epoch: 0,
-            };
-            self.writes.insert(key, write);
-        }
+        let epoch = 0;
+        self.keep_writes(
+            kept.into_iter()
+                .map(|Mutation { key, value, check }| (key, Write { value, check, epoch })),
+        );
         Ok(())
     }
 }

@@ -4,9 +4,9 @@ use ilmenite_catalog::TableRef;
 use ilmenite_error::Result;
 use ilmenite_parser::{expression_text, sql};
 use ilmenite_plan::{PlannedStatement, PlannedStatementKind, Privilege};
-use ilmenite_script::moving_column;
 use ilmenite_session::SessionContext;
 use ilmenite_table::SimpleDml;
+use ilmenite_table::moving_column;
 
 /// Returns the statement's table and description, unless its result depends on more than each row alone.
 pub(super) fn simple_dml(

@@ -4,7 +4,7 @@
 /// A tournament among the slots `0..k`. The comparator `less(a, b)` returns whether slot `a` sorts before
 /// slot `b`. It must be a total order that breaks ties by slot number and puts empty slots last.
 #[derive(Debug, Default)]
-pub(crate) struct LoserTree {
+pub struct LoserTree {
     /// `nodes[0]` is the overall winner, and `nodes[i]` is the loser of the match at inner node `i`.
     nodes: Vec<u32>,
     leaves: usize,
@@ -12,7 +12,7 @@ pub(crate) struct LoserTree {
 
 impl LoserTree {
     /// Rebuilds the tree for `slots` slots by replaying all matches.
-    pub(crate) fn rebuild(&mut self, slots: usize, less: impl Fn(usize, usize) -> bool) {
+    pub fn rebuild(&mut self, slots: usize, less: impl Fn(usize, usize) -> bool) {
         self.leaves = slots;
         self.nodes.clear();
         self.nodes.resize(slots.max(1), 0);
@@ -36,13 +36,13 @@ impl LoserTree {
     }
 
     #[inline]
-    pub(crate) fn winner(&self) -> usize {
+    pub fn winner(&self) -> usize {
         self.nodes.first().map_or(0, |&winner| winner as usize)
     }
 
     /// Finds the new winner after the current winner's slot has changed.
     #[inline]
-    pub(crate) fn replay(&mut self, less: impl Fn(usize, usize) -> bool) {
+    pub fn replay(&mut self, less: impl Fn(usize, usize) -> bool) {
         if self.leaves < 2 {
             return;
         }
