@@ -37,6 +37,7 @@ mod procedures;
 mod process;
 mod programs;
 mod rollback;
+mod rollback_values;
 mod service;
 mod slow_log;
 mod smoke;

@@ -484,3 +484,30 @@ async fn replaced_row_regains_the_value_of_a_dropped_column() {
     let (_, outcome) = submit_around(conn, text, "DO 0", FAILURE).await;
     assert_same(&contents(conn).await, &before, &outcome);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn row_that_the_file_has_inserted_again_stays_deleted() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(conn, THREE_ROWS).await;
+    let text = "DELETE FROM t WHERE id < 3; INSERT INTO t VALUES (1, 9, 9), (2, 9, 9), (4, 9, 9)";
+    let (_, outcome) = submit_around(conn, text, "DELETE FROM t WHERE id IN (1, 4)", FAILURE).await;
+    assert_eq!(rows(conn, "SELECT id, a FROM t").await, [["2", "2"], ["3", "3"]]);
+    assert!(history(conn).await.is_empty(), "{outcome}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn row_that_takes_the_key_of_a_deleted_one_does_not_get_its_values() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(conn, THREE_ROWS).await;
+    let id = batch(conn, "UPDATE t SET a = 0").await;
+    run(
+        conn,
+        "DELETE FROM t WHERE id = 1; UPDATE t SET id = 1 WHERE id = 2",
+    )
+    .await;
+    assert_ne!(control(conn, "UNDO", id).await, "successful");
+    assert_eq!(conflicts(conn).await, ["t 1", "t 2"]);
+    assert_eq!(rows(conn, "SELECT a, b FROM t").await, [["0", "2"], ["3", "3"]]);
+}

@@ -212,6 +212,15 @@ impl Ddl {
         Ok(dropped.iter().map(|row| row.value.job).max())
     }
 
+    /// Returns whether a dropped table is retained for recovery.
+    pub async fn retains(&self, table: ilmenite_catalog::TableId) -> Result<bool> {
+        let (dropped, now) = (
+            self.worker.rows.dropped_table(table).await?,
+            self.worker.store.timestamp().await?,
+        );
+        Ok(dropped.is_some_and(|dropped| dropped.until_ms > now.millis()))
+    }
+
     /// Returns whether a dropped table is retained for recovery and has a row.
     pub async fn retains_rows(&self, table: ilmenite_catalog::TableId) -> Result<bool> {
         let (store, dropped) = (&self.worker.store, self.worker.rows.dropped_table(table).await?);

@@ -130,7 +130,10 @@ pub use projection::Projection;
 pub use ranges::{SizedKeyRange, part_bytes, split_range, split_range_by_size, whole_tables};
 pub use referential_actions::{ChildAction, cascade_order, is_char, referenced_columns, without_padding};
 pub use repartition_copier::{RepartitionCopier, ranges_only_in};
-pub use retained::{DefaultFill, evictable_restores, has_row_default, is_only_in_key, lacks_default};
+pub use retained::{
+    DefaultFill, RetainedCells, RetainedState, evictable_restores, has_row_default, is_only_in_key,
+    lacks_default, with_retained,
+};
 pub use row_moves::{RowMoves, cancel_row_moves, fold_row_moves, moves_rows};
 pub use row_numbers::{NumberColumn, NumberReader};
 pub use scan::{live as live_scan_options, options as scan_options, stored as stored_scan_options};

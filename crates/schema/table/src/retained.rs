@@ -15,6 +15,7 @@ mod defaults;
 mod eviction;
 mod fill;
 mod restorer;
+mod state;
 
 use bytes::Bytes;
 use ilmenite_catalog::{ColumnId, ColumnInfo, RetainedColumn, SchemaState, TableInfo};
@@ -33,6 +34,7 @@ pub use eviction::evictable_restores;
 pub(crate) use eviction::fit_row;
 pub use fill::DefaultFill;
 pub(crate) use restorer::RowRestorer;
+pub use state::{RetainedCells, RetainedState, with_retained};
 
 /// Returns whether a running job writes this key column into the rows, so that its values outlast the key.
 pub(crate) fn is_saved_from_key(table: &TableInfo, column: &ColumnInfo) -> bool {
@@ -115,7 +117,7 @@ impl CellReader {
 
 /// The public column that has replaced a retained one. A change of its value outdates the retained value.
 pub(crate) struct ReplacementColumn {
-    position: usize,
+    pub position: usize,
     cell: CellReader,
     /// The column's decoder, if the value is in the row's key.
     key: Option<RowDecoder>,
@@ -159,7 +161,7 @@ impl ReplacementColumn {
 /// The rule by which writers mark the rows that have no value of a retained column.
 pub(crate) struct Marker {
     id: ColumnId,
-    replacement: Option<Box<ReplacementColumn>>,
+    pub replacement: Option<Box<ReplacementColumn>>,
     inserted: InsertedRows,
 }
 
@@ -219,7 +221,7 @@ impl Marker {
 /// The rule by which writers preserve the mark of an evicted value.
 pub(crate) struct EvictionMarker {
     id: ColumnId,
-    replacement: Option<Box<ReplacementColumn>>,
+    pub replacement: Option<Box<ReplacementColumn>>,
 }
 
 impl EvictionMarker {

@@ -2,7 +2,7 @@
 //!
 //! A backfill and its undo know a row only by its key, so they must learn when a key stops standing for that row. Each
 //! such transaction writes a marker of its own, so writers do not conflict. A marker's key is
-//! `i/moved/<table's first id><start timestamp>`. Its value lists the keys that the rows have left, each after its
+//! `i/moved/<table's first id><start timestamp>`. Its value lists the keys that the rows have left or taken, each after its
 //! length, or is a count of transactions in eight bytes. The DDL owner adds older markers to the one with the timestamp
 //! zero.
 
@@ -20,7 +20,7 @@ const ONE: &[u8] = &1_u64.to_be_bytes();
 /// The number of markers that one transaction adds up.
 const FOLDED_MARKERS: usize = 4096;
 /// The size above which a marker lists no keys.
-const MAX_MARKER_BYTES: usize = 2048;
+const MAX_MARKER_BYTES: usize = 4096;
 /// The number of markers of each table that keep their keys for an undo, and the time for which they do.
 const RECENT_MARKERS: usize = 256;
 const RECENT_MS: u64 = 24 * 3_600_000;
@@ -43,15 +43,15 @@ pub fn moves_rows(txn: &Transaction, table: &TableInfo) -> Result<bool> {
     Ok(!txn.own_values(&[key])?.is_empty())
 }
 
-/// Records that `txn` moves the row with the record key `from`.
-pub(crate) fn note_moved_row(txn: &mut Transaction, table: &TableInfo, from: &[u8]) -> Result<()> {
+/// Records that `txn` moves a row from or to the record key `moved`.
+pub(crate) fn note_moved_row(txn: &mut Transaction, table: &TableInfo, moved: &[u8]) -> Result<()> {
     let key = marker_key(table.first_id(), txn.start_ts());
     let listed = txn.buffered(&key).flatten().unwrap_or_default();
     if table.ends_with_transaction || listed == ONE {
         return Ok(());
     }
-    let marker = match listed.len() + from.len() < MAX_MARKER_BYTES {
-        true => [&listed[..], &(from.len() as u16).to_be_bytes(), from].concat(),
+    let marker = match listed.len() + moved.len() < MAX_MARKER_BYTES {
+        true => [&listed[..], &(moved.len() as u16).to_be_bytes(), moved].concat(),
         false => ONE.to_vec(),
     };
     Ok(txn.put(key, marker, Check::None)?)
@@ -90,8 +90,8 @@ impl RowMoves {
             .fold(0, |sum, (_, marker)| sum.wrapping_add(count_in(marker)))
     }
 
-    /// Returns the keys that rows have left since the time `ts`, at which the count was `count`, if all are known.
-    pub fn keys_left_since(&self, count: u64, ts: Timestamp) -> Option<BTreeSet<Bytes>> {
+    /// Returns the keys that rows have left or taken since the time `ts`, at which the count was `count`, if all are known.
+    pub fn keys_moved_since(&self, count: u64, ts: Timestamp) -> Option<BTreeSet<Bytes>> {
         let (mut keys, mut missing) = (BTreeSet::new(), self.count().wrapping_sub(count));
         let is_later = |(key, marker): &&(Bytes, Bytes)| started(key) > ts && count_in(marker) == 1;
         for (_, marker) in self.markers.iter().filter(is_later) {

@@ -13,6 +13,7 @@
 
 mod projection;
 mod references;
+mod retained;
 mod row_change;
 mod row_restorer;
 
@@ -339,16 +340,16 @@ impl Attempt<'_> {
             Some(txn) => txn.lock(keys, Timestamp::MAX, self.wait).await?,
             None => store.batch_get(&keys, store.timestamp().await?).await?,
         };
-        let (moves, mut left_keys) = (RowMoves::read(store, restorer.table()).await?, BTreeMap::new());
+        let (moves, mut moved_keys) = (RowMoves::read(store, restorer.table()).await?, BTreeMap::new());
         let mut planned = Vec::with_capacity(rows.len());
         for (row, present) in rows.into_iter().zip(stored) {
             let Origin { row_moves, times, .. } = row.origin;
             let since = times.map_or(Timestamp::MAX, |(_, recorded)| recorded);
-            let left = left_keys
+            let moved = moved_keys
                 .entry((row_moves, since))
-                .or_insert_with(|| moves.keys_left_since(row_moves?, since));
+                .or_insert_with(|| moves.keys_moved_since(row_moves?, since));
             let circumstances = Circumstances {
-                has_moved: left.as_ref().map(|keys| keys.contains(&row.key)),
+                has_moved: moved.as_ref().map(|keys| keys.contains(&row.key)),
                 is_retry: matches!(self.pass, Pass::Conflicts { is_retry: true, .. }),
                 accepts_old_values: matches!(self.pass, Pass::Conflicts { is_last: true, .. }),
                 exclusion: self.excluded.reason(table, &row),

@@ -84,7 +84,7 @@ impl ConflictReason {
         match self {
             ConflictReason::Overwritten => "a value of the job was overwritten meanwhile",
             ConflictReason::Converted => {
-                "a value of the job was overwritten, and the rollback has converted the row since"
+                "a value of the job was overwritten, and the row has been converted since"
             }
             ConflictReason::Moved => {
                 "the row may have been moved to another key, or its partition has been replaced"

@@ -136,7 +136,9 @@ impl RowChangeWriter<'_> {
         if old_record.present && !self.encoded.same_key(old_record, new_record) {
             txn.delete(self.encoded.key_bytes(old_record), commit_check(txn, false))?;
             if new_record.present {
-                note_moved_row(txn, &self.writer.table, &self.encoded.key_bytes(old_record))?;
+                for record in [old_record, new_record] {
+                    note_moved_row(txn, &self.writer.table, self.encoded.key(record))?;
+                }
             }
         }
         if new_record.present {

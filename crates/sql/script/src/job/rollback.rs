@@ -214,7 +214,8 @@ impl Runner {
         Ok(steps.iter().any(drops_it))
     }
 
-    /// Fails if a statement of the reversal of `job` would drop an application's rows. The file's own have been reverted.
+    /// Fails if a statement of the reversal of `job` would drop an application's rows, or a table whose predecessor
+    /// cannot return. The file's own rows have been reverted.
     async fn check_no_rows_lost(&self, statement: &DdlStatement, job: &Job) -> Result<()> {
         let was_empty = matches!(
             job.statement,
@@ -226,6 +227,14 @@ impl Runner {
             return Ok(());
         };
         let (view, name) = (self.session.engine.catalog.view(), &tables[0]);
+        for former in &job.retained_tables {
+            if !self.session.engine.ddl.retains(*former).await? {
+                return Err(refused(format!(
+                    "the rows that job {} has truncated from {name} are no longer retained",
+                    job.id
+                )));
+            }
+        }
         let table = view.table(&name.schema.lower, &name.table.lower);
         for (start, end) in Vec::from_iter(
             table

@@ -15,6 +15,7 @@ use ilmenite_table::{
 };
 use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
 
+use super::retained::RetainedProjection;
 use super::row_change::{Change, Origin, RecordedRow};
 use crate::refused;
 
@@ -37,15 +38,13 @@ pub(super) struct Projection {
     /// The means to compute the rows' handles, if the recorded ones no longer apply.
     new_handles: Option<HandleMaker>,
     partitioner: Option<Arc<Partitioner>>,
-    has_retained_values: bool,
-    /// The position in the decoded row from which the values are those of columns that were already dropped.
-    first_retained: usize,
+    retained: RetainedProjection,
     /// Whether the rows have had other handles meanwhile, under which a change of their keys was no move.
     is_rekeyed: bool,
 }
 
 /// Returns whether a value of `recorded` is valid in `present`, unless it is NULL.
-fn has_same_type(recorded: &ColumnInfo, present: &ColumnInfo) -> bool {
+pub(super) fn has_same_type(recorded: &ColumnInfo, present: &ColumnInfo) -> bool {
     let (a, b) = (&recorded.field_type, &present.field_type);
     (a.tp, a.decimal, a.collation, a.is_unsigned(), &a.elems)
         == (b.tp, b.decimal, b.collation, b.is_unsigned(), &b.elems)
@@ -109,7 +108,10 @@ impl Projection {
             (false, _) => {
                 return Err(changed_since(
                     table,
-                    "its primary key has been changed or dropped",
+                    match recorded.has_clustered_key() {
+                        true => "its primary key has been changed or dropped",
+                        false => "its rows have been renumbered",
+                    },
                 ));
             }
         };
@@ -134,8 +136,7 @@ impl Projection {
             dropped: dropped.collect(),
             new_handles: (!has_same_handles).then(|| HandleMaker::new(table)).transpose()?,
             partitioner: Partitioner::for_table(table)?,
-            has_retained_values: !recorded.kept_columns.is_empty(),
-            first_retained: public,
+            retained: RetainedProjection::new(recorded, &stored[..public], table)?,
             is_rekeyed,
             table: table.clone(),
         })
@@ -164,13 +165,17 @@ impl Projection {
                     .transpose()
             };
             let (old, new) = (decoded(&row.old)?, decoded(&row.new)?);
-            let mut retained = old
-                .iter()
-                .flatten()
-                .zip(new.iter().flatten())
-                .skip(self.first_retained);
-            let resets_retained = retained.any(|(old, new)| !is_same_value(old, new));
-            let change = self.change(old, new, entry.conflict.is_some())?;
+            let images = [
+                row.old.as_ref().zip(old.as_ref()),
+                row.new.as_ref().zip(new.as_ref()),
+            ];
+            let retained = self.retained.changes(&self.table, images)?;
+            let mut change = self.change(old, new, entry.conflict.is_some())?;
+            for (image, values) in [(&row.old, &mut change.old), (&row.new, &mut change.new)] {
+                if let Some((image, values)) = image.as_ref().zip(values.as_mut()) {
+                    self.retained.take_returned(image, values)?;
+                }
+            }
             let key = self.present_key(&row.key, &change, writer)?;
             let is_relocated = self.table.id == entry.table.0 && key != row.key;
             let origin = Origin {
@@ -187,10 +192,9 @@ impl Projection {
                     || self.is_rekeyed
                     || entry.conflict == Some(ConflictReason::Moved),
                 hold,
-                resets_retained,
+                retained,
                 key,
                 change,
-                retaining_image: row.old.filter(|_| self.has_retained_values),
                 origin,
             });
         }

@@ -7,6 +7,8 @@ use ilmenite_store::Timestamp;
 use ilmenite_table::is_same_value;
 use ilmenite_types::{Datum, FieldFlags};
 
+use super::retained::RetainedChange;
+
 /// The values of a row before and after a change, for each public column. `None` means that the row did not exist. An
 /// update has changed the columns whose values differ.
 #[derive(Clone)]
@@ -19,10 +21,7 @@ pub(super) struct Change {
 pub(super) struct RecordedRow {
     pub key: Bytes,
     pub change: Change,
-    /// The stored old row, if it has values that are retained for the undo of an earlier schema change.
-    pub retaining_image: Option<Bytes>,
-    /// Whether the job has changed those values, as REPLACE does.
-    pub resets_retained: bool,
+    pub retained: Vec<RetainedChange>,
     pub origin: Origin,
     /// Whether the row, if it is missing, may have left with its partition or have changed its key unnoticed.
     pub may_be_elsewhere: bool,
@@ -41,7 +40,7 @@ pub(super) struct Origin {
 
 #[derive(Clone, Copy)]
 pub(super) struct Circumstances {
-    /// Whether a row has moved away from the key since the job wrote it, if that is known.
+    /// Whether a row has moved from or to the key since the job wrote it, if that is known.
     pub has_moved: Option<bool>,
     /// Whether the user has seen the conflict, and may have moved the row back.
     pub is_retry: bool,
@@ -80,6 +79,11 @@ impl RecordedRow {
         self.hold = later
             .hold
             .or(later.origin.moves_rows.then_some(ConflictReason::Dependent));
+        for change in later.retained {
+            if self.retained.iter().all(|own| own.column != change.column) {
+                self.retained.push(change);
+            }
+        }
         let (own, Change { old, mut new }) = (&mut self.change, later.change);
         match (&mut own.old, &own.new, old) {
             // An application has inserted the deleted row in between, which remains the conflict.
@@ -131,11 +135,15 @@ impl RecordedRow {
                 conflict(ConflictReason::Moved)
             }
             (_, Some(_), None) if is_whole => conflict(ConflictReason::Overwritten),
+            // If the job had deleted a row of this key before, the application's deletion must apply to that row too.
+            (None, Some(_), None) if !circumstances.accepts_old_values => {
+                conflict(ConflictReason::Overwritten)
+            }
             (_, Some(_), None) => Verdict::default(),
             (Some(_), None, Some(_)) => conflict(ConflictReason::KeyTaken),
             (Some(old), Some(new), Some(present)) if !is_whole => {
                 let mut verdict = by_column(table, [old, new, present], circumstances);
-                if self.resets_retained {
+                if !self.retained.is_empty() {
                     verdict.restored.get_or_insert_with(|| Some(present.to_vec()));
                 }
                 verdict

@@ -18,6 +18,7 @@ use ilmenite_table::{
 };
 use ilmenite_types::Datum;
 
+use super::retained::{RetainedChange, RetainedColumns};
 use super::row_change::{Change, Circumstances, Origin, RecordedRow};
 
 pub(super) struct PlannedRow {
@@ -29,8 +30,10 @@ pub(super) struct PlannedRow {
     /// Whether the committed row is replaced with `after`, or deleted if that is `None`.
     pub is_written: bool,
     pub after: Option<Vec<Datum>>,
+    /// The retained values that return with `after`.
+    restored_retained: Vec<RetainedChange>,
     conflict: Option<(Change, ConflictReason)>,
-    retaining_image: Option<Bytes>,
+    retained: Vec<RetainedChange>,
     pub origin: Origin,
 }
 
@@ -55,6 +58,7 @@ pub(super) struct RowRestorer {
     codec: TableCodec,
     decoder: RowDecoder,
     virtual_columns: RowExtender,
+    retained: RetainedColumns,
     wait: Duration,
 }
 
@@ -65,6 +69,7 @@ impl RowRestorer {
             codec: TableCodec::new(table)?,
             decoder: decoder_of(table)?,
             virtual_columns: RowExtender::new(table, ColumnInfo::is_virtual)?,
+            retained: RetainedColumns::new(table)?,
             wait,
         })
     }
@@ -93,7 +98,7 @@ impl RowRestorer {
 
     pub(super) async fn plan(
         &self,
-        row: RecordedRow,
+        mut row: RecordedRow,
         present: Option<Bytes>,
         circumstances: Circumstances,
         eval: &EvalContext,
@@ -102,7 +107,16 @@ impl RowRestorer {
             .as_ref()
             .map(|stored| self.decode(&row.key, stored))
             .transpose()?;
+        if let Some(present) = &present
+            && self.retained.is_overwritten(&row.retained, present)?
+        {
+            row.hold.get_or_insert(ConflictReason::Converted);
+        }
         let mut verdict = row.judge(self.table(), before.as_deref(), circumstances);
+        let mut restored_retained = row.retained.clone();
+        if let (Some(Some(values)), Some(old)) = (&verdict.restored, &row.change.old) {
+            restored_retained.retain(|change| self.retained.is_restored(change, values, old));
+        }
         if let Some(Some(values)) = &mut verdict.restored {
             match self.complete(values, before.as_deref(), eval).await {
                 Err(error) if error.code == code::check_violated => {
@@ -119,7 +133,8 @@ impl RowRestorer {
             is_written: verdict.restored.is_some(),
             after: verdict.restored.flatten(),
             conflict: verdict.conflict,
-            retaining_image: row.retaining_image,
+            restored_retained,
+            retained: row.retained,
             origin: row.origin,
         })
     }
@@ -153,12 +168,17 @@ impl RowRestorer {
         Ok(self.writer.derive(values, None, eval)?)
     }
 
-    /// Encodes a row with the retained values of the stored row `base`.
-    fn encode(&self, row: &PlannedRow, values: &[Datum], base: Option<&Bytes>) -> Result<Bytes> {
+    /// Encodes a row with the old states of `changes`, and the other retained values of the stored row `base`.
+    fn encode(
+        &self,
+        (row, values): (&PlannedRow, &[Datum]),
+        base: Option<&Bytes>,
+        changes: &[RetainedChange],
+    ) -> Result<Bytes> {
         let (mut stored, base) = (Vec::new(), base.map(|base| (row.handle.as_ref(), base)));
         self.codec
             .encode_row(values, base, None, &mut RowWriter::default(), &mut stored)?;
-        Ok(stored.into())
+        Ok(self.retained.with_old_states(stored, changes)?.into())
     }
 
     /// Returns the journal entry for the part of the row's change that stays in effect.
@@ -166,17 +186,14 @@ impl RowRestorer {
         let Some((change, reason)) = &row.conflict else {
             return Ok(None);
         };
-        let image = |values: &Option<Vec<Datum>>| {
+        // Without the job's row, a present one is another row.
+        let base = row.present.as_ref().filter(|_| change.new.is_some());
+        let image = |values: &Option<Vec<Datum>>, retained| {
             let Some(mut values) = values.clone() else {
                 return Ok(None);
             };
             self.writer.complete(None, &mut values)?;
-            self.encode(
-                row,
-                &values,
-                row.retaining_image.as_ref().or(row.present.as_ref()),
-            )
-            .map(Some)
+            self.encode((row, &values), base, retained).map(Some)
         };
         Ok(Some(RowChanges {
             row_moves: row.origin.row_moves,
@@ -185,8 +202,8 @@ impl RowRestorer {
             conflict: Some(*reason),
             rows: vec![KeyChange {
                 key: row.key.clone(),
-                old: image(&change.old)?,
-                new: image(&change.new)?,
+                old: image(&change.old, &row.retained)?,
+                new: image(&change.new, &[])?,
             }],
             ..RowChanges::new(self.table(), row.origin.checks_foreign_keys)
         }))
@@ -253,18 +270,15 @@ impl RowRestorer {
 
     /// Gives a written row the values that it had retained, so that the undo of another change stays exact.
     fn restore_retained(&self, txn: &mut Transaction, row: &PlannedRow, is_replaced: bool) -> Result<()> {
-        let base = row
-            .retaining_image
-            .as_ref()
-            .or(row.present.as_ref().filter(|_| !is_replaced));
-        if let Some((values, base)) = row.after.as_ref().zip(base)
+        if let Some(values) = &row.after
+            && (!row.restored_retained.is_empty() || (row.present.is_some() && !is_replaced))
             && !self.table().kept_columns.is_empty()
             && self.table().repartition_target.is_none()
             && txn.buffered(&row.key).flatten().is_some()
         {
             txn.put(
                 row.key.clone(),
-                self.encode(row, values, Some(base))?,
+                self.encode((row, values), row.present.as_ref(), &row.restored_retained)?,
                 Check::None,
             )?;
         }
