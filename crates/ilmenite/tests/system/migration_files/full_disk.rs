@@ -3,7 +3,7 @@
 use mysql_async::Conn;
 
 use crate::support::migration_files::{control, fill, history, submit_until_gate};
-use crate::support::{Server, job, number, run};
+use crate::support::{Server, job, number, run, wait_until};
 
 /// Restarts the server with a full disk until `job` has paused, and then resumes the job with free space.
 async fn pass_full_disk(server: &mut Server, id: i64) -> Conn {
@@ -49,4 +49,34 @@ async fn file_and_its_rollback_continue_after_a_full_disk() {
             1500
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn full_disk_does_not_release_the_tables_that_a_file_needs() {
+    let mut server = Server::start().await;
+    server.stop().await;
+    server.set_failpoints(&["ddl::retention::shortage=return".into()]);
+    server.restart().await;
+    let conn = &mut server.connect().await;
+    for table in ["needed", "other"] {
+        let fill = fill(table, 1500, "0");
+        run(
+            conn,
+            &format!("CREATE TABLE {table} (id INT PRIMARY KEY, a INT); {fill}"),
+        )
+        .await;
+    }
+    let id = submit_until_gate(conn, "f.sql", "TRUNCATE needed", "SELECT nothing").await;
+    run(conn, "DROP TABLE other").await;
+    wait_until(120, "the early release", || async {
+        server.log().contains("table test.other")
+    })
+    .await;
+    run(conn, "DO RELEASE_LOCK('gate')").await;
+    let outcome = control(conn, "WAIT FOR", id).await;
+    assert_eq!(
+        number(conn, "SELECT COUNT(*) FROM needed").await,
+        1500,
+        "{outcome}"
+    );
 }

@@ -135,17 +135,26 @@ impl Worker {
         Ok(())
     }
 
-    /// Chooses the retained objects to release early because the disk is full, and logs a warning for each.
-    async fn released_for_space(&self, shortage_since: &mut Option<Instant>) -> Result<Vec<RetainedObject>> {
+    /// Returns the missing bytes of disk space, if the shortage has lasted long enough.
+    fn lasting_shortfall(&self, shortage_since: &mut Option<Instant>) -> Option<u64> {
+        fail::fail_point!("ddl::retention::shortage", |_| Some(1));
         let shortfall = self.store.disk_shortfall();
         if shortfall == 0 {
             *shortage_since = None;
-            return Ok(Vec::new());
+            return None;
         }
         if shortage_since.get_or_insert_with(Instant::now).elapsed() < SHORTAGE_GRACE {
-            return Ok(Vec::new());
+            return None;
         }
         *shortage_since = Some(Instant::now());
+        Some(shortfall)
+    }
+
+    /// Chooses the retained objects to release early because the disk is full, and logs a warning for each.
+    async fn released_for_space(&self, shortage_since: &mut Option<Instant>) -> Result<Vec<RetainedObject>> {
+        let Some(shortfall) = self.lasting_shortfall(shortage_since) else {
+            return Ok(Vec::new());
+        };
         let released = choose_objects_to_release(self.retained().await?, shortfall);
         for retained in &released {
             tracing::warn!(
@@ -158,10 +167,12 @@ impl Worker {
         Ok(released)
     }
 
+    /// Returns the objects that may be released early. An index can be built again, but a table that a file needs for
+    /// its rollback may not be lost.
     async fn retained(&self) -> Result<Vec<RetainedObject>> {
-        let mut all = Vec::new();
-        for dropped in self.rows.dropped_tables().await? {
-            let dropped = dropped.value;
+        let (mut all, needed) = (Vec::new(), self.steps_of_unfinished_files().await?);
+        let dropped = self.rows.dropped_tables().await?.into_iter().map(|row| row.value);
+        for dropped in dropped.filter(|dropped| !needed.contains(&dropped.job)) {
             all.push(RetainedObject {
                 until_ms: dropped.until_ms,
                 bytes: self.bytes_in(whole_tables(dropped.table.ids_in_keys())).await?,

@@ -306,12 +306,7 @@ impl Worker {
         // An undo that is submitted after this moment finds the window closed.
         let now = self.store.timestamp().await?;
         let is_open = |undo: &UndoRecord| undo.undone_by.is_none() && !undo.has_expired(now);
-        let queued = self.rows.every_job().await?;
-        let used = BTreeSet::from_iter(
-            queued
-                .iter()
-                .map(|job| job.value.undoes().unwrap_or(job.value.id)),
-        );
+        let used = self.used_journals().await?;
         for id in ids.iter().filter(|id| !used.contains(id)) {
             let ended = ilmenite_store::rows::read::<Job>(&self.store, history_key(*id)).await?;
             if !ended.is_some_and(|job| job.value.undo.as_ref().is_some_and(is_open)) {
@@ -319,6 +314,26 @@ impl Worker {
             }
         }
         Ok(())
+    }
+
+    /// Returns the jobs of the files that are running, being undone or partly reverted.
+    pub(super) async fn steps_of_unfinished_files(&self) -> Result<BTreeSet<JobId>> {
+        let (used, mut steps) = (self.used_journals().await?, BTreeSet::new());
+        for id in journal_heads(&self.store).await? {
+            let is_incomplete = |job: Job| job.undo.is_some_and(|undo| undo.is_incomplete);
+            if (used.contains(&id) || self.rows.history(id).await?.is_some_and(is_incomplete))
+                && let Some(head) = journal_head(&self.store, id).await?
+            {
+                steps.extend(head.value.steps.iter().map(|(_, job)| *job));
+            }
+        }
+        Ok(steps)
+    }
+
+    /// Returns the journals that queued jobs may use.
+    async fn used_journals(&self) -> Result<BTreeSet<JobId>> {
+        let queued = self.rows.every_job().await?.into_iter().map(|job| job.value);
+        Ok(queued.map(|job| job.undoes().unwrap_or(job.id)).collect())
     }
 
     pub(super) async fn expire_journals(&self) -> Result<()> {
