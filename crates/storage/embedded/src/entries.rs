@@ -10,11 +10,12 @@ use fjall::{Snapshot, UserKey, UserValue};
 
 use crate::format::{self, SUFFIX_LEN};
 use crate::keyspaces::{Entries, EntryLocation, Keyspaces, VersionedKeyspace};
-use ilmenite_fjall_internals::sst::{ReadBounds, RowCopyOptions, SstIter};
+use ilmenite_fjall_internals::sst::{PointReader, ReadBounds, RowCopyOptions, SstIter};
 use ilmenite_store::{KvBatch, Timestamp};
 
 pub(crate) enum EntryIter {
     Tables(SstIter),
+    Points(PointReader),
     Engine(Box<FjallEntryIter>),
 }
 
@@ -87,7 +88,25 @@ impl EntryIter {
             ..ReadBounds::onward(newest)
         };
         let oldest = || Bound::Included([key, &[0xff; SUFFIX_LEN]].concat());
-        EntryIter::up_to(keyspaces, snapshot, keyspace, reach, oldest)
+        match EntryIter::of_points(keyspaces, snapshot, keyspace, reach) {
+            Some(points) => Ok(points),
+            None => EntryIter::up_to(keyspaces, snapshot, keyspace, reach, oldest),
+        }
+    }
+
+    /// Opens an iterator that needs to return only the versions of the key of `reach.from`, and then of each `seek`.
+    /// Returns `None` if the caller must open a general one.
+    pub(crate) fn of_points(
+        keyspaces: &Keyspaces,
+        snapshot: &Snapshot,
+        keyspace: &VersionedKeyspace,
+        reach: ReadBounds<'_>,
+    ) -> Option<EntryIter> {
+        let open = || PointReader::open(&keyspaces.db, &keyspace.inner, &keyspace.seen, snapshot, reach);
+        (!keyspace.is_shared())
+            .then(open)
+            .flatten()
+            .map(EntryIter::Points)
     }
 
     fn up_to(
@@ -122,6 +141,7 @@ impl EntryIter {
     pub(crate) fn advance(&mut self) -> fjall::Result<bool> {
         match self {
             EntryIter::Tables(iter) => iter.advance(),
+            EntryIter::Points(points) => points.advance(),
             EntryIter::Engine(engine) => {
                 if std::mem::replace(&mut engine.given, true) && engine.at.is_some() {
                     engine.step()?;
@@ -136,6 +156,10 @@ impl EntryIter {
     pub(crate) fn seek(&mut self, to: &[u8]) -> fjall::Result<()> {
         match self {
             EntryIter::Tables(iter) => iter.seek(to),
+            EntryIter::Points(points) => {
+                points.seek(to);
+                Ok(())
+            }
             EntryIter::Engine(engine) => {
                 engine.given = false;
                 // If the current entry is already at or after the target, keep it, to avoid scanning the
@@ -164,7 +188,7 @@ impl EntryIter {
     ) -> usize {
         match self {
             EntryIter::Tables(iter) => iter.copy_rows(wanted, sees, user_value, batch),
-            EntryIter::Engine(_) => 0,
+            EntryIter::Points(_) | EntryIter::Engine(_) => 0,
         }
     }
 
@@ -177,7 +201,7 @@ impl EntryIter {
     ) -> fjall::Result<usize> {
         match self {
             EntryIter::Tables(iter) => iter.merge_rows(wanted, sees, user_value, batch),
-            EntryIter::Engine(_) => Ok(0),
+            EntryIter::Points(_) | EntryIter::Engine(_) => Ok(0),
         }
     }
 
@@ -186,6 +210,7 @@ impl EntryIter {
     pub(crate) fn entry(&self) -> Option<(&[u8], &[u8])> {
         match self {
             EntryIter::Tables(iter) => iter.entry(),
+            EntryIter::Points(points) => points.entry(),
             EntryIter::Engine(engine) => engine.at.as_ref().map(|(entry, raw)| (&entry[..], &raw[..])),
         }
     }

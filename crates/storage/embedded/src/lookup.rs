@@ -46,12 +46,12 @@ enum RangeReadEnd {
 impl<'c> Lookup<'c> {
     /// Opens a reader for keys from `first` onwards. Returns `None` if `first` is not in the keyspace of an
     /// existing table or index. `is_long` marks a long read, which must not evict other blocks from the block
-    /// cache.
+    /// cache. `reads_ranges` is whether `read` may be called.
     fn open(
         (keyspaces, view): (&'c Keyspaces, &'c View),
         first: &[u8],
         ts: Timestamp,
-        is_long: bool,
+        (is_long, reads_ranges): (bool, bool),
     ) -> Result<Option<Self>> {
         let prefix = keyspaces.partition_of(first);
         let Some(keyspace) = keyspaces.lookup_in(view, prefix).filter(|of| !of.is_default()) else {
@@ -61,7 +61,11 @@ impl<'c> Lookup<'c> {
             is_long,
             ..ReadBounds::onward(&first[prefix.len()..])
         };
-        let iter = EntryIter::open(keyspaces, view, &keyspace, reach).map_err(|e| keyspace.read_error(e))?;
+        let points = (!reads_ranges).then(|| EntryIter::of_points(keyspaces, view, &keyspace, reach));
+        let iter = match points.flatten() {
+            Some(points) => points,
+            None => EntryIter::open(keyspaces, view, &keyspace, reach).map_err(|e| keyspace.read_error(e))?,
+        };
         Ok(Some(Lookup {
             keyspaces,
             keyspace,
@@ -215,7 +219,8 @@ pub(crate) fn read_ranges(
     // Check the safe point after taking the snapshot, because garbage collection cannot remove versions
     // from an open snapshot.
     core.gc.check_readable(ts)?;
-    let Some(mut lookup) = Lookup::open((&core.keyspaces, &view), &first.start, ts, true)? else {
+    let kind = (true, !ranges.iter().take(count).all(KeyRange::is_point));
+    let Some(mut lookup) = Lookup::open((&core.keyspaces, &view), &first.start, ts, kind)? else {
         return Ok(false);
     };
     while count > 0
@@ -264,7 +269,7 @@ pub(crate) fn for_each_version<K: AsRef<[u8]>>(
                     return Ok(());
                 }
             }
-        } else if let Some(mut lookup) = Lookup::open((keyspaces, view), first, ts, false)? {
+        } else if let Some(mut lookup) = Lookup::open((keyspaces, view), first, ts, (false, false))? {
             for at in same {
                 if let Some((commit_ts, value)) = lookup.get(key(at))?
                     && !visit(*at, commit_ts, value)

@@ -8,13 +8,16 @@
 
 pub(crate) mod block;
 mod memtable;
+mod points;
 mod reverse;
 mod rows;
 mod sorted_run;
 mod source;
+mod summary;
 mod superseded;
 mod table_file;
 
+use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -23,15 +26,20 @@ use lsm_tree::{Memtable, Table};
 use parking_lot::Mutex;
 
 use crate::entry_key;
+pub use points::PointReader;
 pub use reverse::{ReverseSstIter, SharedValue};
 pub use rows::RowCopyOptions;
 use sorted_run::Blocks;
 use source::Source;
+use summary::SstSummary;
 pub use superseded::VersionReader;
 use superseded::{SupersededBlocks, SupersededCursor};
 
 /// A sorted run: a sequence of SSTs in key order that do not overlap.
 type Run = Arc<dyn Deref<Target = [Table]> + Send + Sync>;
+
+/// The summaries of the SSTs of each sorted run.
+type RunSummaries = Arc<[Vec<Arc<SstSummary>>]>;
 
 /// The key range and caching hint of a forward read.
 #[derive(Clone, Copy)]
@@ -72,8 +80,8 @@ fn is_beyond(entry: &[u8], end: Option<&[u8]>) -> bool {
 /// The state that the direct iterators of a keyspace keep about its set of SSTs.
 #[derive(Default)]
 pub struct SstVersionTracker {
-    /// The last observed version id of the set, and a sequence number at which that version was current.
-    seen: Mutex<Option<(u64, SeqNo)>>,
+    /// The last observed version id of the set, a sequence number at which that version was current, and its summaries.
+    seen: Mutex<Option<(u64, SeqNo, RunSummaries)>>,
     superseded: Arc<SupersededBlocks>,
 }
 
@@ -85,7 +93,7 @@ impl SstVersionTracker {
         db: &Database,
         keyspace: &Keyspace,
         seqno: SeqNo,
-    ) -> Option<(Arc<Memtable>, Vec<Run>)> {
+    ) -> Option<(Arc<Memtable>, Vec<Run>, RunSummaries)> {
         // Check the active memtable, the sealed memtables and the SSTs in that order. Entries move in the
         // same order, so a concurrent flush cannot hide any of them.
         let tree = &keyspace.tree;
@@ -95,15 +103,28 @@ impl SstVersionTracker {
         }
         let version = tree.current_version();
         // All snapshots from `since` on use this version, because every change consumes a sequence number.
-        let since = match &mut *self.seen.lock() {
-            Some((known, since)) if *known == version.id() => *since,
+        let runs = || version.iter_levels().flat_map(|level| level.iter());
+        let (_, since, summaries) = match &mut *self.seen.lock() {
+            Some(known) if known.0 == version.id() => known.clone(),
             seen => {
                 self.superseded.retain(version.iter_tables().map(Table::id));
-                seen.insert((version.id(), db.visible_seqno())).1
+                let former = seen.iter().flat_map(|(_, _, runs)| runs.iter().flatten());
+                let former = BTreeMap::from_iter(former.map(|summary| (summary.table, summary.clone())));
+                let summary = |table: &Table| {
+                    let known = former.get(&table.id()).cloned();
+                    known.unwrap_or_else(|| Arc::new(SstSummary::new(table.id())))
+                };
+                let summaries = runs().map(|run| run.iter().map(summary).collect()).collect();
+                seen.insert((version.id(), db.visible_seqno(), summaries)).clone()
             }
         };
-        let runs = version.iter_levels().flat_map(|level| level.iter());
-        (since <= seqno).then(|| (memtable, runs.map(|run| run.clone() as Run).collect()))
+        (since <= seqno).then(|| {
+            (
+                memtable,
+                runs().map(|run| run.clone() as Run).collect(),
+                summaries,
+            )
+        })
     }
 }
 
@@ -145,7 +166,7 @@ impl SstIter {
         reach: ReadBounds<'_>,
     ) -> fjall::Result<Option<SstIter>> {
         let (tree, seqno) = (&keyspace.tree, snapshot.seqno());
-        let Some((memtable, runs)) = seen.contents(db, keyspace, seqno) else {
+        let Some((memtable, runs, _)) = seen.contents(db, keyspace, seqno) else {
             return Ok(None);
         };
         let mut sources = Vec::new();

@@ -56,7 +56,7 @@ impl ReverseSstIter {
         snapshot: &Snapshot,
         (from, end): (&[u8], Option<&[u8]>),
     ) -> fjall::Result<Option<ReverseSstIter>> {
-        let Some((memtable, runs)) = seen.contents(db, keyspace, snapshot.seqno()) else {
+        let Some((memtable, runs, _)) = seen.contents(db, keyspace, snapshot.seqno()) else {
             return Ok(None);
         };
         let memtable = (!memtable.is_empty()).then(|| {

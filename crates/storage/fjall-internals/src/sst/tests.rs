@@ -357,3 +357,97 @@ fn last_pass_leaves_the_block_cache_alone() {
     });
     assert_eq!(is_cached, [false, true]);
 }
+
+fn version(row: u32, ts: u64) -> Vec<u8> {
+    [
+        &row.to_be_bytes()[..],
+        &entry_key::suffix(ilmenite_store::Timestamp(ts)),
+    ]
+    .concat()
+}
+
+/// Reads some versions of ascending rows, and returns whether the reader could be opened.
+fn check_points(tables: &Tables<'_>, newest: u64, random: &mut StdRng) -> bool {
+    let all = in_engine(tables.keyspace, &tables.snapshot, &[]);
+    let (db, keyspace, reach) = (tables.db, tables.keyspace, ReadBounds::onward(&[]));
+    let Some(mut reader) = PointReader::open(db, keyspace, tables.seen, &tables.snapshot, reach) else {
+        return false;
+    };
+    for row in (0..90).step_by(random.random_range(1..4)) {
+        let from = version(row, random.random_range(newest / 2..=newest));
+        reader.seek(&from);
+        let mut expected = all
+            .iter()
+            .filter(|(key, _)| *key >= from && key[..4] == from[..4]);
+        for _ in 0..random.random_range(1..4) {
+            let next = expected.next().map(|(key, value)| (&key[..], &value[..]));
+            assert_eq!(
+                (reader.advance().unwrap(), reader.entry()),
+                (next.is_some(), next)
+            );
+        }
+    }
+    true
+}
+
+#[test]
+fn point_reader_finds_the_versions_that_fjall_finds() {
+    for seed in 0..ilmenite_testkit::by_tier(4, 20) {
+        let (random, dir) = (&mut StdRng::seed_from_u64(seed), tempfile::tempdir().unwrap());
+        let db = Database::builder(dir.path()).open().unwrap();
+        let (keyspace, seen) = (
+            db.keyspace("k", || options(seed)).unwrap(),
+            SstVersionTracker::default(),
+        );
+        let mut reads = 0;
+        for now in 1..24 {
+            for _ in 0..random.random_range(1..50) {
+                // Old versions are written and removed late too, as by ingests and by garbage collection.
+                let entry = version(random.random_range(0..80), random.random_range(now * 3 / 4..=now));
+                match random.random_bool(0.7) {
+                    true => keyspace.insert(entry, [now as u8; 40]).unwrap(),
+                    false => keyspace.remove(entry).unwrap(),
+                }
+            }
+            if random.random_bool(0.7) {
+                keyspace.rotate_memtable_and_wait().unwrap();
+            }
+            for _ in 0..4 {
+                reads += u32::from(check_points(&Tables::now(&db, &keyspace, &seen), now, random));
+            }
+        }
+        assert!(reads > 20, "{reads} reads");
+    }
+}
+
+#[test]
+fn point_reads_stop_searching_the_ssts_that_they_do_not_need() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Database::builder(dir.path())
+        .worker_threads_unchecked(0)
+        .open()
+        .unwrap();
+    let (keyspace, seen) = (
+        db.keyspace("k", || options(2)).unwrap(),
+        SstVersionTracker::default(),
+    );
+    for (ts, step) in [(1, 1), (2, 1), (3, 199)] {
+        let mut ingestion = keyspace.start_ingestion().unwrap();
+        for row in (0..200).step_by(step) {
+            ingestion.write(version(row, ts), [ts as u8]).unwrap();
+        }
+        ingestion.finish().unwrap();
+    }
+    let tables = Tables::at_rest(&db, &keyspace, &seen);
+    let searches = |row| {
+        let from = version(row, 9);
+        let reader = PointReader::open(&db, &keyspace, &seen, &tables.snapshot, ReadBounds::onward(&from));
+        let mut reader = reader.unwrap();
+        assert!(reader.advance().unwrap());
+        assert_eq!(reader.entry().unwrap().1, [2]);
+        reader.searched_runs()
+    };
+    let searches = Vec::from_iter((1..199).map(searches));
+    assert_eq!(searches[0], 3);
+    assert!(searches[100..].iter().sum::<usize>() < 110, "{searches:?}");
+}
