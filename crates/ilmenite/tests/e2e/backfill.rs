@@ -40,6 +40,7 @@ async fn batches_equal_one_statement_and_are_undone(conn: &mut Conn) {
         "UPDATE t SET n = n + @step",
         "UPDATE t SET u = u - 1 WHERE id BETWEEN 1 AND 77",
         "UPDATE t SET n = (SELECT COUNT(*) FROM child WHERE child.t = t.id) WHERE id IN (3, 90, 400) OR u = 9",
+        "UPDATE IGNORE t SET u = IF(id % 17 = 1, u - 1, u + 1000)",
         "UPDATE t SET n = 1 WHERE id = 5000",
         "UPDATE t SET n = plus(n)",
         "DELETE FROM t WHERE n = 3",

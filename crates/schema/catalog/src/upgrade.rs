@@ -102,6 +102,10 @@ impl Catalog {
         })
     }
 
+    pub async fn has_version(&self, needed: ClusterVersion) -> Result<bool> {
+        Ok(self.stored_format().await?.0.version >= needed.number)
+    }
+
     async fn stored_format(&self) -> Result<(Format, Bytes)> {
         format::known_at(&self.store, self.store.timestamp().await?).await
     }

@@ -37,6 +37,7 @@ pub struct BackfillPlan {
     pub(crate) ranges: Vec<KeyRange>,
     /// The types of an INSERT's query, in which its selection is stored.
     pub(crate) source_types: Vec<FieldType>,
+    pub(crate) calls_functions: bool,
     uses_temporary_table: bool,
 }
 
@@ -293,6 +294,7 @@ impl BackfillPlan {
             statement: statement.clone(),
             ranges: Vec::new(),
             source_types: Vec::new(),
+            calls_functions: whole.calls_stored_functions(),
             uses_temporary_table: scans_of(whole)
                 .iter()
                 .any(|scan| ctx.temp_tables.has(scan.table.id)),

@@ -4,6 +4,7 @@
 //! `blockers` reports the transactions for which any of them waits.
 
 mod backfill;
+mod batch_commit;
 mod batch_size;
 mod blockers;
 mod file;
@@ -246,7 +247,7 @@ impl Runner {
     }
 
     /// Rolls the open transaction back if `result` is an error.
-    async fn end_transaction(&mut self, result: Result<()>) -> Result<()> {
+    async fn end_transaction<T>(&mut self, result: Result<T>) -> Result<T> {
         if result.is_err() {
             self.recorder()?.next_state.lock().take();
             self.session.txn.rollback().await?;
@@ -254,9 +255,14 @@ impl Runner {
         result
     }
 
-    /// Commits `checkpoint`, together with the open transaction if there is one. The last statement has changed `rows`.
-    /// A batch passes the completed `share` of its statement.
-    async fn commit(&mut self, mut checkpoint: Checkpoint, rows: u64, share: Option<f64>) -> Result<()> {
+    /// Completes `checkpoint`, and returns the state that its commit stores. The last statement has changed `rows`. A
+    /// batch passes the completed `share` of its statement.
+    fn next_state(
+        &mut self,
+        checkpoint: &mut Checkpoint,
+        rows: u64,
+        share: Option<f64>,
+    ) -> Result<ScriptState> {
         failpoint("script::checkpoint::before")?;
         let (prepared, ctx, mut state) = (
             self.session.prepared_texts(),
@@ -282,7 +288,13 @@ impl Runner {
             checkpoint.prepared = prepared;
         }
         state.checkpoint =
-            serde_json::to_string(&checkpoint).map_err(|error| Error::bug(error.to_string()))?;
+            serde_json::to_string(checkpoint).map_err(|error| Error::bug(error.to_string()))?;
+        Ok(state)
+    }
+
+    /// Commits `checkpoint`, together with the open transaction if there is one. The last statement has changed `rows`.
+    async fn commit(&mut self, mut checkpoint: Checkpoint, rows: u64) -> Result<()> {
+        let state = self.next_state(&mut checkpoint, rows, None)?;
         if self.session.txn.in_transaction() {
             *self.recorder()?.next_state.lock() = Some(state.clone());
             self.session.txn.commit().await?;

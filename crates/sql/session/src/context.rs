@@ -85,6 +85,18 @@ pub struct SessionContext {
     pub memory: Arc<MemoryTracker>,
 }
 
+fn new_txn(engine: &NodeServices, statement: Arc<StatementContext>, user: &str) -> SessionTxn {
+    SessionTxn::new(
+        engine.store.clone(),
+        (engine.catalog.clone(), engine.followed.clone()),
+        engine.written_rows.clone(),
+        engine.row_locks.clone(),
+        engine.user_locks.clone(),
+        (statement, engine.spill_dir.clone()),
+        user,
+    )
+}
+
 impl SessionContext {
     /// Returns the statement's time as SQL sees it, which `SET timestamp` overrides.
     pub fn now(&self) -> jiff::Timestamp {
@@ -107,15 +119,7 @@ impl SessionContext {
         let memory = Arc::new(MemoryTracker::new(connection_id));
         memory.set_quota(vars.mem_quota_query_bytes);
         let statement = Arc::new(StatementContext::new(Arc::from(""), memory.clone()));
-        let txn = SessionTxn::new(
-            engine.store.clone(),
-            (engine.catalog.clone(), engine.followed.clone()),
-            engine.written_rows.clone(),
-            engine.row_locks.clone(),
-            engine.user_locks.clone(),
-            (statement.clone(), engine.spill_dir.clone()),
-            &user,
-        );
+        let txn = new_txn(&engine, statement.clone(), &user);
         let users = names(&user, &host, &privileges);
         let privileges = Arc::new(privileges);
         SessionContext {
@@ -180,6 +184,15 @@ impl SessionContext {
         self.memory.set_quota(self.vars.mem_quota_query_bytes);
         self.txn.set_statement(text.clone());
         self.renew_statement(text.clone());
+    }
+
+    /// Returns the open transaction with its locks, so that the session can begin another one while that commits.
+    pub fn split_off_transaction(&mut self) -> SessionTxn {
+        let next = new_txn(&self.engine, self.statement.clone(), &self.user);
+        let mut open = std::mem::replace(&mut self.txn, next);
+        self.txn.recorder = open.recorder.take();
+        open.recorder = self.txn.recorder.as_ref().map(|recorder| recorder.split_off());
+        open
     }
 
     /// Creates a fresh statement context. Protocol commands that are not statements also need one, so that an

@@ -15,6 +15,7 @@ use ilmenite_codec::key::record_range;
 use ilmenite_ddl::{Journal, JournalWrite, RowChanges, ScriptState};
 use ilmenite_error::Result;
 use ilmenite_executor::{BackfillBatch, SharedResults};
+use ilmenite_store::cluster_version::SAFE_DEFAULTS;
 use ilmenite_store::{KeyChange, KeyRange, Timestamp, Transaction};
 use ilmenite_table::{RowMoves, moves_rows};
 use parking_lot::Mutex;
@@ -60,6 +61,14 @@ impl JournalRecorder {
         })
     }
 
+    /// Returns a recorder for the commit of the session's present transaction alone.
+    pub(crate) fn split_off(&self) -> Box<JournalRecorder> {
+        let mut other = JournalRecorder::new(self.journal.clone());
+        other.checks_foreign_keys = self.checks_foreign_keys;
+        *other.next_state.get_mut() = self.next_state.lock().take();
+        other
+    }
+
     /// Adds the journal's entries to a transaction that is about to commit, and that uses `tables`.
     pub(crate) async fn record(
         &self,
@@ -90,7 +99,10 @@ impl JournalRecorder {
         (catalog, table): (&Catalog, &TableRef),
         ts: Timestamp,
     ) -> Result<()> {
-        let mut header = RowChanges::new(table, self.checks_foreign_keys);
+        let mut header = RowChanges {
+            has_deltas: catalog.has_version(SAFE_DEFAULTS).await?,
+            ..RowChanges::new(table, self.checks_foreign_keys)
+        };
         for (start, end) in Vec::from_iter(table.physical_ids().map(record_range)) {
             let mut rest = KeyRange::new(start, end);
             while let Some(mut rows) = txn.next_changes(&mut rest, ts).await? {

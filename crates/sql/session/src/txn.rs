@@ -537,6 +537,9 @@ impl SessionTxn {
 
     /// Connects a transaction to the connection's memory quota and to the node's services.
     fn attach(&self, txn: &mut Transaction) {
+        if self.recorder.is_some() {
+            txn.keep_old_values();
+        }
         txn.count_memory(&self.memory);
         txn.allow_spilling(&self.spill_dir, self.memory.quota_bytes());
         self.row_locks.observe(txn, &self.current_statement.text);

@@ -16,6 +16,7 @@ use ilmenite_table::{ByteRateLimiter, RowMoves};
 use ilmenite_types::FieldType;
 use serde::{Deserialize, Serialize};
 
+use super::batch_commit::{CommittingBatch, ExecutedBatch};
 use super::batch_size::BatchSize;
 use super::{Runner, failpoint, is_lock_conflict};
 use crate::backfill_plan::{BackfillKind, BackfillPlan};
@@ -119,25 +120,9 @@ impl Runner {
         {
             return Err(cannot_continue("the columns that it reads have changed"));
         }
-        let (batch, limiter) = (as_parsed(&plan.statement, parsed), ByteRateLimiter::default());
-        let (mut size, mut blocked_since) = (BatchSize::new(max_rows), None);
-        limiter.set_rate(self.task.job.reorg.max_write_speed);
-        while let Some((input, next)) = self.next_batch(&mut cursor, &plan, size.rows, &limiter).await? {
-            let began = Instant::now();
-            match self.run_batch(&batch, &plan, (input, next), size.rows == 1).await {
-                Ok(next) => {
-                    size.adapt(began.elapsed());
-                    (cursor, blocked_since) = (next, None);
-                }
-                Err(error) if size.rows > 1 && (is_lock_conflict(&error) || is_too_large(&error)) => {
-                    size.rows /= 2
-                }
-                Err(error) if is_lock_conflict(&error) => {
-                    self.wait_to_retry(&mut blocked_since, error).await?
-                }
-                Err(error) => return Err(error),
-            }
-        }
+        let batch = as_parsed(&plan.statement, parsed);
+        self.run_batches((&batch, &plan), &mut cursor, BatchSize::new(max_rows))
+            .await?;
         self.check_no_row_moved(&cursor, &plan).await?;
         self.recorder()?.batch_plan = None;
         if let Some(selection) = &cursor.selection {
@@ -148,6 +133,59 @@ impl Runner {
         self.session.last_insert_id = cursor.first_id.unwrap_or(self.session.last_insert_id);
         self.session.row_count = (self.state.rows - cursor.earlier_rows) as i64;
         Ok(())
+    }
+
+    /// Runs the remaining batches. Each one commits while the next is executed, if it can.
+    async fn run_batches(
+        &mut self,
+        statement: (&ParsedStatement, &BackfillPlan),
+        cursor: &mut BackfillCursor,
+        mut size: BatchSize,
+    ) -> Result<()> {
+        let (limiter, mut blocked_since) = (ByteRateLimiter::default(), None);
+        limiter.set_rate(self.task.job.reorg.max_write_speed);
+        let mut committing: Option<CommittingBatch> = None;
+        loop {
+            let from = match &committing {
+                None => Some(&*cursor),
+                Some(earlier) => {
+                    (earlier.batch.may_overlap && size.rows > 1).then_some(&earlier.batch.cursor)
+                }
+            };
+            let executed = match from.cloned() {
+                Some(from) => Some(self.execute_next(statement, from, size.rows, &limiter).await),
+                None => None,
+            };
+            let result = async {
+                let overlaps = committing.is_some();
+                if let Some(earlier) = committing.take() {
+                    let (batch, time) = self.end_commit(earlier).await?;
+                    size.adapt(batch.size, time);
+                    (*cursor, blocked_since) = (batch.cursor, None);
+                }
+                match executed {
+                    Some(Ok(None)) => return Ok(true),
+                    Some(Ok(Some(batch))) if batch.may_overlap || !overlaps => {
+                        committing = Some(self.begin_commit(batch)?)
+                    }
+                    Some(Err(error)) if !overlaps => return Err(error),
+                    _ => self.session.txn.rollback().await?,
+                }
+                Ok(false)
+            };
+            let result = result.await;
+            match self.end_transaction(result).await {
+                Ok(true) => return Ok(()),
+                Ok(false) => {}
+                Err(error) if size.rows > 1 && (is_lock_conflict(&error) || is_too_large(&error)) => {
+                    size.rows /= 2
+                }
+                Err(error) if is_lock_conflict(&error) => {
+                    self.wait_to_retry(&mut blocked_since, error).await?
+                }
+                Err(error) => return Err(error),
+            }
+        }
     }
 
     async fn begin_backfill(
@@ -329,36 +367,40 @@ impl Runner {
         executed
     }
 
-    /// Runs one batch, and commits it together with the cursor `next`, which it returns.
-    async fn run_batch(
+    /// Executes the batch that starts at the cursor `from` in a new transaction. Returns `None` at the end.
+    async fn execute_next(
         &mut self,
-        batch: &ParsedStatement,
-        plan: &BackfillPlan,
-        (input, mut next): (BatchInput, BackfillCursor),
-        waits: bool,
-    ) -> Result<BackfillCursor> {
-        let selection = next.selection.as_ref();
+        (statement, plan): (&ParsedStatement, &BackfillPlan),
+        mut from: BackfillCursor,
+        size: usize,
+        limiter: &ByteRateLimiter,
+    ) -> Result<Option<ExecutedBatch>> {
+        let Some((input, mut next)) = self.next_batch(&mut from, plan, size, limiter).await? else {
+            return Ok(None);
+        };
+        let (began, selection) = (Instant::now(), next.selection.as_ref());
         let snapshot = selection
             .filter(|_| plan.kind == BackfillKind::Joined)
             .map(|selection| selection.snapshot);
         let total = selection.map_or(plan.rows, |selection| selection.rows as f64);
         let share = next.scanned_rows as f64 / total.max(next.scanned_rows as f64 + 1.0);
-        let result = async {
-            let rows = self
-                .execute_batch(batch, (input, snapshot), next.now_micros, waits)
-                .await?;
-            next.first_id = next.first_id.or(self.recorder()?.generated_id);
-            let table = self.session.txn.pinned(plan.table.id);
-            let replaced =
-                || cannot_continue(format_args!("another statement has replaced {}", plan.table.name));
-            next.follow(&*table.ok_or_else(replaced)?)?;
-            self.check_no_row_moved(&next, plan).await?;
-            let mut checkpoint = self.checkpoint.clone();
-            checkpoint.backfill = Some(next.clone());
-            self.commit(checkpoint, rows, Some(share)).await
-        };
-        let result = result.await;
-        self.end_transaction(result).await.map(|()| next)
+        let changed_rows = self
+            .execute_batch(statement, (input, snapshot), next.now_micros, size == 1)
+            .await?;
+        next.first_id = next.first_id.or(self.recorder()?.generated_id);
+        let replaced = || cannot_continue(format_args!("another statement has replaced {}", plan.table.name));
+        let table = self.session.txn.pinned(plan.table.id).ok_or_else(replaced)?;
+        next.follow(&table)?;
+        self.check_no_row_moved(&next, plan).await?;
+        let references_itself = table.foreign_keys.relatives().any(|id| id == table.id);
+        Ok(Some(ExecutedBatch {
+            began,
+            size,
+            changed_rows,
+            share,
+            cursor: next,
+            may_overlap: !plan.calls_functions && table.triggers.is_empty() && !references_itself,
+        }))
     }
 
     /// Fails if a row may have crossed the position, because it would be changed twice or never.

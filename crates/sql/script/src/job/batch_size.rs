@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// The duration above which a batch is made smaller, because it may delay the writers of its rows for that long.
-const BATCH_TIME: Duration = Duration::from_millis(200);
+const BATCH_TIME: Duration = Duration::from_millis(50);
 /// The size of the first batch, before the speed is known.
 const FIRST_BATCH_ROWS: usize = 128;
 
@@ -26,8 +26,12 @@ impl BatchSize {
         }
     }
 
-    /// Records the time of a successful batch.
-    pub(super) fn adapt(&mut self, time: Duration) {
+    /// Records the time of a successful batch of `rows`.
+    pub(super) fn adapt(&mut self, rows: usize, time: Duration) {
+        if rows > self.rows {
+            // The batch began before the size was halved.
+            return;
+        }
         self.fixed_time = match self.before_halving.take() {
             // Smaller batches would only repeat a cost that does not depend on their rows.
             Some(before) if time > before * 3 / 4 => time,
@@ -44,14 +48,14 @@ impl BatchSize {
 #[cfg(test)]
 #[test]
 fn size_follows_the_cost_of_the_rows_and_ignores_a_fixed_cost() {
-    for (fixed_ms, row_micros, expected) in
-        [(0, 10, 2000..=2000), (0, 2000, 50..=150), (900, 10, 2000..=2000)]
+    for (fixed_ms, row_micros, expected) in [(0, 10, 2000..=2000), (0, 2000, 12..=40), (900, 10, 2000..=2000)]
     {
         let mut size = BatchSize::new(2000);
         for _ in 0..40 {
-            size.adapt(Duration::from_micros(
-                fixed_ms * 1000 + row_micros * size.rows as u64,
-            ));
+            size.adapt(
+                size.rows,
+                Duration::from_micros(fixed_ms * 1000 + row_micros * size.rows as u64),
+            );
         }
         assert!(expected.contains(&size.rows), "{fixed_ms} ms: {}", size.rows);
     }

@@ -236,7 +236,7 @@ impl Runner {
     async fn complete_dml(&mut self, rows: u64) -> Result<()> {
         let mut checkpoint = self.checkpoint.clone();
         checkpoint.file.done += 1;
-        self.commit(checkpoint, rows, None).await
+        self.commit(checkpoint, rows).await
     }
 
     async fn run_between_checkpoints(
@@ -262,14 +262,14 @@ impl Runner {
         }
         checkpoint.file.done += 1;
         checkpoint.file.entries_before = None;
-        self.commit(checkpoint, 0, None).await
+        self.commit(checkpoint, 0).await
     }
 
     /// Commits a checkpoint that tells a later run which entries the present statement has added.
     async fn mark_statement(&mut self) -> Result<()> {
         let mut checkpoint = self.checkpoint.clone();
         checkpoint.file.entries_before = Some(self.task.journal.open().await?.head.entries);
-        self.commit(checkpoint, 0, None).await
+        self.commit(checkpoint, 0).await
     }
 
     /// Deals with the entries that an earlier run of the present statement has added after the first `entries`. Returns

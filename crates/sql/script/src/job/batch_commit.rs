@@ -1,0 +1,68 @@
+//! Commits the batch of a backfill in a task of its own, so that the next batch can run meanwhile.
+//!
+//! The batches still commit in order. The committing batch holds its locks, so the next one either is independent of
+//! it, or fails and runs again afterwards.
+
+use std::time::{Duration, Instant};
+
+use ilmenite_base::ErrorClass;
+use ilmenite_ddl::ScriptState;
+use ilmenite_error::{Error, Result};
+use tokio::task::JoinHandle;
+
+use super::backfill::BackfillCursor;
+use super::{Checkpoint, Runner, failpoint};
+
+/// A batch whose statement has succeeded in the session's open transaction.
+pub(super) struct ExecutedBatch {
+    pub began: Instant,
+    /// The most rows that it could have.
+    pub size: usize,
+    pub changed_rows: u64,
+    /// The completed share of the statement, and its cursor, after the batch.
+    pub share: f64,
+    pub cursor: BackfillCursor,
+    /// Whether it reads the rows of other batches only with locks.
+    pub may_overlap: bool,
+}
+
+pub(super) struct CommittingBatch {
+    pub batch: ExecutedBatch,
+    state: ScriptState,
+    checkpoint: Checkpoint,
+    task: JoinHandle<Result<Instant>>,
+}
+
+impl Runner {
+    pub(super) fn begin_commit(&mut self, batch: ExecutedBatch) -> Result<CommittingBatch> {
+        let mut checkpoint = self.checkpoint.clone();
+        checkpoint.backfill = Some(batch.cursor.clone());
+        let state = self.next_state(&mut checkpoint, batch.changed_rows, Some(batch.share))?;
+        *self.recorder()?.next_state.lock() = Some(state.clone());
+        let mut txn = self.session.split_off_transaction();
+        Ok(CommittingBatch {
+            batch,
+            state,
+            checkpoint,
+            task: tokio::spawn(async move { txn.commit().await.map(|()| Instant::now()) }),
+        })
+    }
+
+    /// Returns the committed batch, and the time for which it has held its locks.
+    pub(super) async fn end_commit(
+        &mut self,
+        committing: CommittingBatch,
+    ) -> Result<(ExecutedBatch, Duration)> {
+        let lost = |error| {
+            Error::other(
+                ErrorClass::Transient,
+                format!("a batch's commit has not ended: {error}"),
+            )
+        };
+        let ended = committing.task.await.map_err(lost)??;
+        (self.state, self.checkpoint) = (committing.state, committing.checkpoint);
+        failpoint("script::checkpoint::after")?;
+        let time = ended - committing.batch.began;
+        Ok((committing.batch, time))
+    }
+}
