@@ -1,12 +1,12 @@
 //! Auto-parameterization: splits a statement into a template with `?` placeholders and its literal values, as
 //! if the client had prepared it.
 //!
-//! This is a fast scanner, not a full lexer. It extracts only plain integers and strings that form an entire
+//! This is a fast scanner, not a full lexer. It extracts only plain numbers and strings that form an entire
 //! compared, assigned or inserted value. It gives up on anything that could affect tokenization: comments,
 //! escapes, double quotes and variables.
 
 use bytes::Bytes;
-use ilmenite_types::Datum;
+use ilmenite_types::{Datum, Decimal};
 
 /// The maximum size of a statement that is auto-parameterized. Longer statements usually contain lists of
 /// varying length, so their templates rarely repeat.
@@ -44,14 +44,18 @@ impl Template {
         };
         let (mut rest, mut part, mut depth, mut before) = (text, TemplateClause::Other, 0, &b""[..]);
         while !rest.is_empty() {
-            let this = token(rest)?;
-            rest = &rest[this.len()..];
             let is_place = match part {
                 TemplateClause::Where => before == b"=",
                 TemplateClause::Set => before == b"=" && depth == 0,
                 TemplateClause::Values => matches!(before, b"(" | b",") && depth == 1,
                 TemplateClause::Other => false,
             };
+            let is_stored = is_place && part != TemplateClause::Where;
+            let this = is_stored
+                .then(|| number(rest))
+                .flatten()
+                .or_else(|| token(rest))?;
+            rest = &rest[this.len()..];
             match (is_place && ends_value(rest)).then(|| value(this)).flatten() {
                 Some(value) => {
                     template.text.push(b'?');
@@ -98,6 +102,19 @@ fn token(text: &[u8]) -> Option<&[u8]> {
     Some(&text[..len])
 }
 
+/// Returns the leading number, with its sign and its fraction, if it is a whole value.
+fn number(text: &[u8]) -> Option<&[u8]> {
+    let digits_from = |at: usize| {
+        let count = text[at..].iter().take_while(|byte| byte.is_ascii_digit()).count();
+        (count > 0).then_some(at + count)
+    };
+    let mut end = digits_from(usize::from(text.first() == Some(&b'-')))?;
+    if text.get(end) == Some(&b'.') {
+        end = digits_from(end + 1)?;
+    }
+    matches!(text.get(end), None | Some(b',' | b')' | b';' | b' ' | b'\n')).then(|| &text[..end])
+}
+
 /// Returns whether `rest` starts with a token that ends the preceding value, so that the literal is not part
 /// of a larger expression.
 fn ends_value(rest: &[u8]) -> bool {
@@ -111,11 +128,11 @@ fn value(token: &[u8]) -> Option<Datum> {
     let text = std::str::from_utf8(token).ok()?;
     match token {
         [b'\'', string @ .., b'\''] => Some(Datum::Bytes(Bytes::copy_from_slice(string))),
-        _ => text
-            .parse()
-            .ok()
-            .filter(|_| token.len() <= MAX_DIGITS)
-            .map(Datum::Int),
+        _ if token.len() > MAX_DIGITS => None,
+        // A literal loses the sign of a negative zero.
+        [b'-', digits @ ..] if digits.iter().all(|byte| matches!(byte, b'0' | b'.')) => None,
+        [_, rest @ ..] if rest.contains(&b'.') => text.parse::<Decimal>().ok().map(Datum::Decimal),
+        _ => text.parse().ok().map(Datum::Int),
     }
 }
 
@@ -134,12 +151,12 @@ mod tests {
                 "SELECT a = 1, 'x' FROM t1 WHERE `a=1` = ? AND (b=?) LIMIT 1",
             ),
             (
-                "update t set a='it''s', b=1.5, c=1e3, d=x'00', e=1+1, f=(g=1) where id=7;",
-                "update t set a='it''s', b=1.5, c=1e3, d=x'00', e=1+1, f=(g=1) where id=?;",
+                "update t set a='it''s', b=1.5, c=1.5e3, d=x'00', e=1.5 +1, f=(g=1) where id=7 and h=1.5;",
+                "update t set a='it''s', b=?, c=1.5e3, d=x'00', e=1.5 +1, f=(g=1) where id=? and h=1.5;",
             ),
             (
-                "INSERT t (a) VALUES (1, -2, f(3), 'a' 'b', '', 9223372036854775808)",
-                "INSERT t (a) VALUES (?, -2, f(3), 'a' 'b', ?, 9223372036854775808)",
+                "INSERT t (a) VALUES (1, -2, -0.0, 1., f(3), 'a' 'b', '', 9223372036854775808)",
+                "INSERT t (a) VALUES (?, ?, -0.0, 1., f(3), 'a' 'b', ?, 9223372036854775808)",
             ),
         ] {
             assert_eq!(of(text).as_deref(), Some(template));
