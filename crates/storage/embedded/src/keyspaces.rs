@@ -63,6 +63,8 @@ const FLUSH_PAUSE: Duration = Duration::from_millis(10);
 /// This many dropped keyspaces count as one towards `EmbeddedOptions::dedicated_keyspaces`, because they stay
 /// in fjall's list of keyspaces until the next startup.
 const DROPPED_PER_KEYSPACE: usize = 4;
+/// The number of keyspaces up to which a partition gets one at its first write, however small that is.
+const EAGER_KEYSPACES: usize = 32;
 
 /// The partitions by key prefix.
 #[derive(Default)]
@@ -382,22 +384,27 @@ impl Keyspaces {
         if let Some(keyspace) = self.lookup(prefix) {
             return Ok(keyspace);
         }
-        let dropped = self.dropped_count.load(Ordering::Relaxed) / DROPPED_PER_KEYSPACE;
-        let has_many = self.map.read().dedicated.len() + dropped >= self.dedicated_keyspaces;
-        let keyspace = if has_many && self.can_share() {
-            self.create_slot(prefix)?
-        } else {
-            let inner = self.create_registered(&keyspace_name(prefix))?;
-            self.handle(
-                Bytes::copy_from_slice(prefix),
-                inner,
-                None,
-                GarbageCounter::none(),
-            )
-        };
+        let keyspace =
+            if self.has_dedicated(EAGER_KEYSPACES.min(self.dedicated_keyspaces)) && self.can_share() {
+                self.create_slot(prefix)?
+            } else {
+                let inner = self.create_registered(&keyspace_name(prefix))?;
+                self.handle(
+                    Bytes::copy_from_slice(prefix),
+                    inner,
+                    None,
+                    GarbageCounter::none(),
+                )
+            };
         let keyspace = Arc::new(keyspace);
         self.map.write().insert(keyspace.clone());
         Ok(keyspace)
+    }
+
+    /// Returns whether there are at least that many dedicated keyspaces.
+    fn has_dedicated(&self, count: usize) -> bool {
+        let dropped = self.dropped_count.load(Ordering::Relaxed) / DROPPED_PER_KEYSPACE;
+        self.map.read().dedicated.len() + dropped >= count
     }
 
     /// Creates a fjall keyspace for versions. The next startup drops it, unless the caller registers it.

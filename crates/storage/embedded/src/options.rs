@@ -22,8 +22,8 @@ pub struct EmbeddedOptions {
     pub memtable_bytes: u64,
     /// The function that assigns keys to partitions, such as a table's rows or an index.
     pub partition: PartitionFn,
-    /// The number of keyspaces up to which each new partition gets a dedicated keyspace. Further partitions
-    /// share one keyspace while they are small, so that creating them has a constant cost.
+    /// The number of keyspaces up to which even a small partition gets a dedicated keyspace. Further partitions
+    /// share one keyspace up to `shared_partition_bytes`, so that creating them has a constant cost.
     pub dedicated_keyspaces: usize,
     /// The size in bytes at which a partition moves from the shared keyspace to a dedicated keyspace. All
     /// commits wait while it is copied.

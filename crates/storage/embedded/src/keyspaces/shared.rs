@@ -1,7 +1,7 @@
 //! Stores small partitions together in one fjall keyspace, once the store has many keyspaces.
 //!
 //! Creating a fjall keyspace rewrites fjall's list of all keyspaces, and each keyspace adds files, flushes
-//! and startup time. So only the first `EmbeddedOptions::dedicated_keyspaces` partitions get a dedicated
+//! and startup time. So only the first few partitions get a dedicated
 //! keyspace at once. A later partition gets a *slot*: a number that is never reused and that precedes its
 //! entry keys in the shared keyspace. One metadata row maps the partition to its slot.
 //!
@@ -35,6 +35,8 @@ use ilmenite_store::{Error, Result};
 /// The bytes that each entry counts towards `EmbeddedOptions::shared_partition_bytes` in addition to its key
 /// and value, because the duration of a promotion also depends on the number of entries.
 const ENTRY_OVERHEAD_BYTES: u64 = 64;
+/// The size at which a partition is promoted while there are fewer than `EmbeddedOptions::dedicated_keyspaces`.
+const EARLY_PROMOTION_BYTES: u64 = 32 << 10;
 
 fn slot_key(prefix: &[u8]) -> Vec<u8> {
     [meta::SLOT, prefix].concat()
@@ -112,7 +114,9 @@ impl Keyspaces {
 
     /// Returns whether data of this size is too large for a slot.
     pub(crate) fn exceeds_slot(&self, size: DataSize) -> bool {
-        size.bytes + size.entries * ENTRY_OVERHEAD_BYTES >= self.shared_partition_bytes
+        let bytes = size.bytes + size.entries * ENTRY_OVERHEAD_BYTES;
+        bytes >= self.shared_partition_bytes
+            || (bytes >= EARLY_PROMOTION_BYTES && !self.has_dedicated(self.dedicated_keyspaces))
     }
 
     /// Prepares a write of the given size to a partition. The partition is promoted to a dedicated keyspace

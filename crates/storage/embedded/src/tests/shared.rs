@@ -253,3 +253,22 @@ async fn replica_places_partitions_independently_of_its_primary() {
         assert!(!is_shared(&restored, "pA"));
     }
 }
+
+#[tokio::test]
+async fn many_tiny_partitions_share_a_keyspace_until_they_grow() {
+    let dir = tempfile::tempdir().unwrap();
+    let partition = |key: &[u8]| key.starts_with(b"p").then_some(3);
+    let s = open_with(
+        &dir,
+        EmbeddedOptions {
+            partition,
+            ..test_options()
+        },
+    );
+    for number in 10..50 {
+        write(&s, &[(&format!("p{number}a"), Some("tiny"))]).await;
+    }
+    assert!(!is_shared(&s, "p10") && is_shared(&s, "p49"));
+    write(&s, &[("p49b", Some(&noise(40 << 10)))]).await;
+    assert!(!is_shared(&s, "p49"));
+}
