@@ -209,14 +209,12 @@ impl Session {
                 .ok_or_else(|| Error::unknown_charset(format!("#{number}")))?;
             let (charset, name) = (collation.charset().name, collation.name());
             check_client_charset(collation.charset())?;
-            for variable in [
-                "character_set_client",
-                "character_set_connection",
-                "character_set_results",
-            ] {
-                self.ctx.vars.set_by_name(variable, charset);
-            }
-            self.ctx.vars.set_by_name("collation_connection", name);
+            self.ctx.vars.set_all_by_name(&[
+                ("character_set_client", charset),
+                ("character_set_connection", charset),
+                ("character_set_results", charset),
+                ("collation_connection", name),
+            ]);
         }
         if self.interactive {
             let timeout = self.ctx.engine.globals.get("interactive_timeout");

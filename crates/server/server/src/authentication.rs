@@ -97,11 +97,13 @@ impl Authentication<'_> {
 
     /// Chooses the plugin for the exchange. MySQL 9 clients may lack `mysql_native_password`, so a client
     /// that starts with `caching_sha2_password` keeps it for any account, provided that it needs no RSA key:
-    /// the password that it sends in full authentication can be checked against either kind of hash.
+    /// the password that it sends in full authentication can be checked against either kind of hash. An account
+    /// without a password needs no switch of the plugin.
     fn plugin(&self, login: &Login, is_secure: bool) -> &'static str {
-        match self.hello.plugin == CACHING_SHA2 && (is_secure || login.is_passwordless()) {
-            true => CACHING_SHA2,
-            false => login.plugin(),
+        match &*self.hello.plugin {
+            CACHING_SHA2 if is_secure || login.is_passwordless() => CACHING_SHA2,
+            NATIVE if login.is_passwordless() => NATIVE,
+            _ => login.plugin(),
         }
     }
 

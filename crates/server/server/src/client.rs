@@ -38,7 +38,7 @@ pub(crate) struct SharedServerState {
 
 struct Client<'a> {
     shared: &'a SharedServerState,
-    socket: Socket,
+    socket: Arc<Socket>,
     peer: ClientAddress,
     id: u64,
 }
@@ -49,7 +49,7 @@ pub(crate) async fn serve(shared: &SharedServerState, socket: Socket, peer: Clie
     counters.increment(Counter::Connections);
     let client = Client {
         shared,
-        socket,
+        socket: Arc::new(socket),
         peer,
         id: shared.engine.next_connection_id(),
     };
@@ -112,7 +112,7 @@ impl<'a> Client<'a> {
         let Some(admitted) = admission.enter(Session::max_connections(engine, Some(&session))) else {
             return Err(self.refuse_as_full(&mut io, hello.capabilities).await);
         };
-        let monitored = shared.clients.add(self.id, self.socket.try_clone()?);
+        let monitored = shared.clients.add(self.id, self.socket.clone());
         let mut connection = Connection::new(io, session, hello.capabilities, monitored, shared);
         connection.confirm_login().await?;
         if let Some(compression) = hello.compression()? {
@@ -129,7 +129,7 @@ impl<'a> Client<'a> {
         connection.io.max_allowed_packet = HANDSHAKE_PACKET_MAX;
         let login = self.authenticate(&mut connection.io, &hello, &nonce);
         connection.session = self.within_connect_timeout(login).await?;
-        connection.client = self.shared.clients.add(self.id, self.socket.try_clone()?);
+        connection.client = self.shared.clients.add(self.id, self.socket.clone());
         Ok(connection.confirm_login().await?)
     }
 

@@ -22,7 +22,7 @@ pub(crate) struct DisconnectMonitor {
 
 pub(crate) struct MonitoredClient {
     /// A non-blocking duplicate of the connection's socket.
-    socket: Socket,
+    socket: Arc<Socket>,
     /// Whether the client has a statement running.
     busy: AtomicBool,
 }
@@ -52,7 +52,7 @@ impl Drop for BusyClientGuard<'_> {
 }
 
 impl DisconnectMonitor {
-    pub(crate) fn add(&self, id: u64, socket: Socket) -> Arc<MonitoredClient> {
+    pub(crate) fn add(&self, id: u64, socket: Arc<Socket>) -> Arc<MonitoredClient> {
         let client = Arc::new(MonitoredClient {
             socket,
             busy: AtomicBool::new(false),

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ilmenite_tls::PemFiles;
-use socket2::{Socket, TcpKeepalive};
+use socket2::{SockRef, Socket, TcpKeepalive};
 use thiserror::Error as ThisError;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
 
@@ -106,6 +106,12 @@ fn bind(address: SocketAddr) -> io::Result<TcpSocket> {
         SocketAddr::V6(_) => TcpSocket::new_v6(),
     }?;
     socket.set_reuseaddr(true)?;
+    // The accepted sockets inherit these options.
+    socket.set_nodelay(true)?;
+    let keepalive = TcpKeepalive::new()
+        .with_time(KEEPALIVE_IDLE)
+        .with_interval(KEEPALIVE_INTERVAL);
+    SockRef::from(&socket).set_tcp_keepalive(&keepalive)?;
     socket.bind(address)?;
     Ok(socket)
 }
@@ -192,14 +198,7 @@ impl ClientListener {
 pub(crate) fn open_stream(socket: &Socket, peer: ClientAddress) -> io::Result<Stream> {
     let socket = socket.try_clone()?;
     match peer {
-        ClientAddress::Tcp(_) => {
-            let keepalive = TcpKeepalive::new()
-                .with_time(KEEPALIVE_IDLE)
-                .with_interval(KEEPALIVE_INTERVAL);
-            socket.set_tcp_keepalive(&keepalive)?;
-            socket.set_tcp_nodelay(true)?;
-            TcpStream::from_std(socket.into()).map(Stream::Plain)
-        }
+        ClientAddress::Tcp(_) => TcpStream::from_std(socket.into()).map(Stream::Plain),
         ClientAddress::UnixSocket => UnixStream::from_std(socket.into()).map(Stream::Unix),
     }
 }

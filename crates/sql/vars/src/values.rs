@@ -20,7 +20,7 @@ use crate::kind::{SetValue, VarDef, VariableKind};
 
 pub use program_settings::ProgramSettings;
 
-/// The definitions of all system variables, sorted by name for binary search.
+/// The definitions of all system variables, sorted by name.
 pub static VARIABLES: LazyLock<Vec<VarDef>> = LazyLock::new(|| {
     let mut all = [crate::table::VARIABLES, crate::tidb::VARIABLES].concat();
     all.sort_unstable_by_key(|def| def.name);
@@ -40,13 +40,12 @@ pub enum Scope {
 
 /// Returns the index of a variable in `VARIABLES`, ignoring case.
 pub fn position(name: &str) -> Option<usize> {
-    VARIABLES
-        .binary_search_by(|def| def.name.cmp(name))
-        .ok()
-        .or_else(|| {
-            let lower = name.to_ascii_lowercase();
-            VARIABLES.binary_search_by(|def| def.name.cmp(&lower)).ok()
-        })
+    static POSITIONS: LazyLock<AHashMap<&str, usize>> =
+        LazyLock::new(|| VARIABLES.iter().map(|def| def.name).zip(0..).collect());
+    let found = POSITIONS.get(name);
+    found
+        .or_else(|| POSITIONS.get(&*name.to_ascii_lowercase()))
+        .copied()
 }
 
 /// Looks up a variable by name, ignoring case and resolving aliases. Fails with error 1193 for an unknown
@@ -484,9 +483,15 @@ impl SessionVars {
 
     /// Sets a session value by name, without validating it.
     pub fn set_by_name(&mut self, name: &str, value: &str) {
-        if let Some(at) = position(name) {
-            self.set(at, value);
-        }
+        self.set_all_by_name(&[(name, value)]);
+    }
+
+    pub fn set_all_by_name(&mut self, values: &[(&str, &str)]) {
+        let known = values
+            .iter()
+            .filter_map(|(name, value)| Some((position(name)?, Arc::from(*value))));
+        self.own.extend(known);
+        self.update_typed();
     }
 
     /// Returns the value that `SET x = DEFAULT` assigns: the current global value, or the built-in default
