@@ -146,6 +146,13 @@ fn now<T>(future: impl Future<Output = T>) -> T {
     future.now_or_never().expect("the memory store never waits")
 }
 
+fn writes_of(txn: &Transaction) -> Vec<(Bytes, Option<Bytes>)> {
+    let owned = |(key, value): (&[u8], Option<&[u8]>)| {
+        (Bytes::copy_from_slice(key), value.map(Bytes::copy_from_slice))
+    };
+    txn.buffered_writes().map(owned).collect()
+}
+
 impl ModelChecker {
     fn new(model: ModelCheckConfig) -> Self {
         let memory = Arc::new(MemoryStore::default());
@@ -335,10 +342,7 @@ impl ModelChecker {
     }
 
     fn put_aside(&self, txn: Transaction, before_barrier: bool) -> SuspendedTransaction {
-        let writes = txn
-            .buffered_writes()
-            .map(|(k, v)| (k.clone(), v.cloned()))
-            .collect();
+        let writes = writes_of(&txn);
         let open = SuspendedTransaction {
             start: txn.start_ts().0,
             writes,
@@ -439,10 +443,7 @@ impl ModelChecker {
             Statement::Delete(handle) => (Some(handle), None),
             Statement::Update(handle, value) => (Some(handle), Some((handle, datums(writer, handle, value)))),
         };
-        let before: Vec<_> = txn
-            .buffered_writes()
-            .map(|(k, v)| (k.clone(), v.cloned()))
-            .collect();
+        let before = writes_of(txn);
         let (old, new) = (
             old.map(Handle::Int),
             new.map(|(handle, datums)| (Handle::Int(handle), datums)),
@@ -469,10 +470,7 @@ impl ModelChecker {
         };
         match now(writer.apply(txn, &[change], options)) {
             Ok(outcomes) => {
-                let after: Vec<_> = txn
-                    .buffered_writes()
-                    .map(|(k, v)| (k.clone(), v.cloned()))
-                    .collect();
+                let after = writes_of(txn);
                 Some(outcomes[0] == RowOutcome::Written && before != after)
             }
             Err(_) => None,

@@ -11,8 +11,11 @@ use super::*;
 type Rows = BTreeMap<Bytes, Bytes>;
 type Writes = BTreeMap<Bytes, Option<Bytes>>;
 
+/// The prefixes of the keys, which are as long as a table's.
+const TABLES: [&[u8]; 2] = [b"pA_table_id", b"pB_table_id"];
+
 fn key(partition: char, number: u32) -> Bytes {
-    format!("p{partition}{number:06}").into()
+    format!("p{partition}_table_id{number:06}").into()
 }
 
 fn block_of(writes: &Writes, kind_of: impl Fn(&Bytes) -> WriteKind) -> WriteBlock {
@@ -39,7 +42,7 @@ async fn is_free(store: &StoreRef, key: &Bytes) -> bool {
 
 async fn rows_of(txn: &Transaction) -> Rows {
     let (mut rows, mut batch) = (Rows::new(), KvBatch::new());
-    for partition in [b"pA", b"pB"] {
+    for partition in TABLES {
         let mut scan = txn
             .scan(KeyRange::prefix(partition), ScanOptions::default())
             .unwrap();
@@ -116,7 +119,7 @@ async fn write_batch(txn: &mut Transaction, writes: Writes, rows: &mut Rows, as_
 
 async fn assert_changes(txn: &mut Transaction, before: &Rows, after: &Rows) {
     let (ts, mut applied) = (txn.store().timestamp().await.unwrap(), before.clone());
-    for mut rest in [b"pA", b"pB"].map(|prefix| KeyRange::prefix(prefix)) {
+    for mut rest in TABLES.map(KeyRange::prefix) {
         while let Some(changes) = txn.next_changes(&mut rest, ts).await.unwrap() {
             for KeyChange { key, old, new } in changes {
                 assert!(applied.remove(&key) == old, "the old value of {key:?}");
