@@ -142,8 +142,8 @@ impl Datum {
         let _ = match self {
             Datum::Null => return false,
             Datum::Int(n) if field_type.tp == TypeCode::Year => write!(out, "{n:04}"),
-            Datum::Int(n) => write!(out, "{n}"),
-            Datum::UInt(n) => write!(out, "{n}"),
+            Datum::Int(n) => out.write_all(itoa::Buffer::new().format(*n).as_bytes()),
+            Datum::UInt(n) => out.write_all(itoa::Buffer::new().format(*n).as_bytes()),
             Datum::Float(f) if (0..NOT_FIXED).contains(&field_type.decimal) => {
                 out.write_all(with_decimals(f64::from(*f), field_type.decimal as usize).as_bytes())
             }

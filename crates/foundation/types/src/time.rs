@@ -348,12 +348,28 @@ impl Hash for Time {
 
 impl fmt::Display for Time {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:04}-{:02}-{:02}", self.year(), self.month(), self.day())?;
-        if self.kind == TimeKind::Date {
-            return Ok(());
+        // Padded integers are slow to format, and a dump has a time in most rows.
+        let mut text = *b"0000-00-00 00:00:00.000000";
+        let parts = [
+            (0..4, u32::from(self.year())),
+            (5..7, self.month().into()),
+            (8..10, self.day().into()),
+            (11..13, self.hour().into()),
+            (14..16, self.minute().into()),
+            (17..19, self.second().into()),
+            (20..26, self.microsecond()),
+        ];
+        for (place, mut number) in parts {
+            for digit in text[place].iter_mut().rev() {
+                (*digit, number) = (b'0' + (number % 10) as u8, number / 10);
+            }
         }
-        write!(f, " {:02}:{:02}:{:02}", self.hour(), self.minute(), self.second())?;
-        write_fraction(f, self.microsecond(), self.fsp)
+        let len = match (self.kind, usize::from(self.fsp)) {
+            (TimeKind::Date, _) => 10,
+            (_, 0) => 19,
+            (_, fsp) => 20 + fsp,
+        };
+        f.write_str(str::from_utf8(&text[..len]).map_err(|_| fmt::Error)?)
     }
 }
 

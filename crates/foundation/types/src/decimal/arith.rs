@@ -201,6 +201,15 @@ impl Decimal {
 /// reduced if a value would exceed 75 digits.
 fn aligned(a: &Decimal, b: &Decimal) -> Result<(I256, I256, u32)> {
     let scale = a.scale.max(b.scale);
+    let small = |d: &Decimal| {
+        let factor = 10_i64.checked_pow((scale - d.scale).into())?;
+        Some(I256::from(
+            i128::from(i64::try_from(d.unscaled).ok()?) * i128::from(factor),
+        ))
+    };
+    if let (Some(a), Some(b)) = (small(a), small(b)) {
+        return Ok((a, b, scale.into()));
+    }
     let int_digits = a.int_digits().max(b.int_digits());
     let scale = u32::from(scale).min(75 - u32::from(int_digits));
     let bring = |d: &Decimal| {

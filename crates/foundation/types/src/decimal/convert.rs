@@ -335,19 +335,13 @@ impl fmt::Display for Decimal {
         // The buffer is pre-filled with zeros, so moving the start is enough to give a number below 1 its
         // leading zeros.
         let start = start.min(DIGITS_LEN - scale - 1);
-        let text = |bytes: &[u8]| -> std::result::Result<String, fmt::Error> {
-            String::from_utf8(bytes.to_vec()).map_err(|_| fmt::Error)
-        };
-        let mut out = String::with_capacity(DIGITS_LEN + 2);
-        if self.is_negative() {
-            out.push('-');
+        let (whole, fraction) = buf[start..].split_at(DIGITS_LEN - start - scale);
+        let (sign, point) = (&b"-"[..usize::from(self.is_negative())], &b"."[..scale.min(1)]);
+        let (mut text, mut len) = ([0; DIGITS_LEN + 2], 0);
+        for part in [sign, whole, point, fraction] {
+            text[len..len + part.len()].copy_from_slice(part);
+            len += part.len();
         }
-        let (whole, frac) = buf[start..].split_at(DIGITS_LEN - start - scale);
-        out.push_str(&text(whole)?);
-        if scale > 0 {
-            out.push('.');
-            out.push_str(&text(frac)?);
-        }
-        f.pad(&out)
+        f.pad(str::from_utf8(&text[..len]).map_err(|_| fmt::Error)?)
     }
 }

@@ -19,7 +19,8 @@ impl Json {
 
     /// Encodes a tree as a document. Fails if it is nested deeper than `MAX_DEPTH`.
     pub fn from_tree(tree: &JsonTree) -> Result<Json> {
-        let mut out = vec![kind_of(tree)];
+        let mut out = Vec::with_capacity(128);
+        out.push(kind_of(tree));
         write_value(tree, 0, &mut out)?;
         Ok(Json(out.into()))
     }
