@@ -75,6 +75,12 @@ impl ParamType {
             scale,
         }
     }
+
+    /// Returns whether a parameter of this type can hold a value of the `other` type without a conversion.
+    fn includes(self, other: ParamType) -> bool {
+        let precision = self.precision.max(other.precision);
+        self == ParamType { precision, ..other }
+    }
 }
 
 /// Compares two time zones by name if they have one, because `==` searches a table of aliases for each zone.
@@ -246,18 +252,26 @@ impl PreparedPlan {
     /// Returns whether the plan is valid for these parameters, the session's settings and the current table
     /// definitions. If it is, this also takes the metadata locks on its tables.
     fn holds(&self, ctx: &SessionContext, eval: &EvalContext) -> Result<bool> {
-        let params = eval.params().iter().map(ParamType::of);
+        // Only a result's columns show a parameter's precision.
+        let planned = &self.planned.planned;
+        let has_result =
+            matches!(planned.kind, PlannedStatementKind::Query { .. }) || planned.returning().is_some();
+        let fits = |(planned, value): (&ParamType, &Datum)| match has_result {
+            true => *planned == ParamType::of(value),
+            false => planned.includes(ParamType::of(value)),
+        };
+        let params = eval.params();
+        let have_same_types =
+            || self.params.len() == params.len() && self.params.iter().zip(params).all(fits);
         // The variables of a stored program have declared types, whatever their values are.
-        Ok(
-            (self.settings.variables.is_some() || self.params.iter().copied().eq(params))
-                && self.settings.hold(ctx)
-                && self.implicit_locks == ImplicitLocks::of(ctx)
-                && self.has_same_user_variables(ctx)
-                && self.made.elapsed() < PLAN_AGE
-                && !self.tables.estimates.iter().any(|expiry| expiry.has_passed())
-                && same_functions(ctx, &self.planned.planned)
-                && same_tables(ctx, &self.tables)?,
-        )
+        Ok((self.settings.variables.is_some() || have_same_types())
+            && self.settings.hold(ctx)
+            && self.implicit_locks == ImplicitLocks::of(ctx)
+            && self.has_same_user_variables(ctx)
+            && self.made.elapsed() < PLAN_AGE
+            && !self.tables.estimates.iter().any(|expiry| expiry.has_passed())
+            && same_functions(ctx, &self.planned.planned)
+            && same_tables(ctx, &self.tables)?)
     }
 
     fn has_same_user_variables(&self, ctx: &SessionContext) -> bool {
