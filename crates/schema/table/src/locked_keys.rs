@@ -96,7 +96,6 @@ async fn write_rows(
     if locked.is_empty() {
         return Ok(());
     }
-    txn.keep_in_memory();
     let numbers = NumberColumn::for_table(table)?.filter(|column| column.numbering.writers_allocate);
     let mut extender = RowExtender::for_new_columns(table)?;
     let mut expired = ExpiredValueFilter::for_rewrite(table);
@@ -145,7 +144,6 @@ async fn write_entries(
         id.is_some_and(|id| key.starts_with(&index_prefix(id, index.id)))
     };
     for (key, entry) in txn.unwritten_locks(matching(keys, is_entry)).await? {
-        txn.keep_in_memory();
         if let Some(entry) = entry {
             txn.put(key, entry, Check::None)?;
             continue;

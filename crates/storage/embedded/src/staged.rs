@@ -36,7 +36,7 @@ use bytes::Bytes;
 use fjall::Snapshot;
 use parking_lot::Mutex;
 
-use ilmenite_store::Timestamp;
+use ilmenite_store::{KeyRange, Timestamp};
 
 pub(crate) use pending_state::PendingIngestTable;
 pub(crate) use rows::{StagedCommit, forget, load};
@@ -203,6 +203,8 @@ pub(crate) struct PieceRegistry {
     /// the mutex.
     state: AtomicU64,
     known: Mutex<Arc<PieceRegistryState>>,
+    /// Held in shared mode from the allocation of a piece's timestamp until its registration.
+    registering: tokio::sync::RwLock<()>,
 }
 
 impl PieceRegistry {
@@ -266,6 +268,20 @@ impl PieceRegistry {
             partitions.dedup();
             meanwhile(&partitions);
             !partitions.is_empty()
+        })
+    }
+
+    /// Implements `Store::has_staged_writes_at`.
+    pub(crate) async fn has_uncommitted_at(&self, range: &KeyRange, ts: Timestamp) -> bool {
+        drop(self.registering.write().await);
+        let is_uncommitted = |piece: &StagedPiece| {
+            piece.goes_on() || matches!(piece.fate, PieceStatus::Committed(at) if at > ts)
+        };
+        self.current().1.is_some_and(|known| {
+            let mut earlier = known.pieces.range(..ts).map(|(_, piece)| piece);
+            earlier.any(|piece| {
+                is_uncommitted(piece) && piece.partitions.iter().any(|prefix| range.contains(prefix))
+            })
         })
     }
 

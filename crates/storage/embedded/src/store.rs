@@ -305,6 +305,10 @@ impl Store for EmbeddedStore {
         self.core.oracle.begin_many(2).await
     }
 
+    async fn has_staged_writes_at(&self, range: &KeyRange, ts: Timestamp) -> bool {
+        self.core.keyspaces.staged.has_uncommitted_at(range, ts).await
+    }
+
     async fn ingest(&self, range: KeyRange, ts: Timestamp) -> Result<Box<dyn Ingest>> {
         self.core.check_open()?;
         let ingest = EmbeddedIngest::new(self.core.clone(), range, ts)?;

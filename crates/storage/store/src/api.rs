@@ -614,6 +614,12 @@ pub trait Store: Send + Sync + 'static {
         self.timestamp().await
     }
 
+    /// Returns whether `range` may have writes that were staged before `ts`, but not committed by then. An ingest at `ts`
+    /// would hide them, so it needs a later timestamp, after their transaction has ended.
+    async fn has_staged_writes_at(&self, _range: &KeyRange, _ts: Timestamp) -> bool {
+        false
+    }
+
     /// Opens a bulk write to `range` with the commit timestamp `ts`, which must come from `ingest_timestamp`.
     ///
     /// Readers at `ts` or later see the pairs appear at `finish`, so either the range must not be readable

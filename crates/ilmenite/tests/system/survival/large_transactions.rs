@@ -10,7 +10,8 @@ use mysql_async::prelude::Queryable;
 use tokio::sync::Semaphore;
 
 use crate::support::cluster::{StoreProcess, locks};
-use crate::support::{Server, number, refused, rows, run, value, wait_until, within};
+use crate::support::migration_files::fill;
+use crate::support::{Server, job, number, refused, rows, run, value, wait_until, within};
 
 const ROWS: u64 = 2_500;
 const LOAD: &str = "LOAD DATA LOCAL INFILE 'a file of the client' INTO TABLE big FIELDS TERMINATED BY ','";
@@ -435,4 +436,63 @@ async fn load_data_batch_with_cascading_deletes_can_be_retried() {
     );
     assert_eq!(number(&mut a, "SELECT COUNT(*) FROM p WHERE id > 2").await, 3);
     check(&mut a, "p").await;
+}
+
+/// The transaction stages its writes before the build could take its snapshot, and commits afterwards.
+#[tokio::test(flavor = "multi_thread")]
+async fn large_transaction_runs_beside_a_build() {
+    let server = start_server(None).await;
+    let (conn, fill) = (
+        &mut server.connect().await,
+        fill("big (id, n)", ROWS as u32, "id"),
+    );
+    run(
+        conn,
+        &format!("CREATE TABLE big (id INT PRIMARY KEY, n INT, body LONGTEXT); {fill}"),
+    )
+    .await;
+    for (round, change) in [(1, "ADD INDEX (n)"), (2, "MODIFY n VARCHAR(20)")] {
+        let mut writers = [
+            server.connect().await,
+            server.connect().await,
+            server.connect().await,
+        ];
+        let [first, second, large] = &mut writers;
+        run(first, "BEGIN; UPDATE big SET n = 0 WHERE id = -2").await;
+        run(
+            conn,
+            &format!("SET ilmenite_ddl_async = ON; ALTER TABLE big {change}"),
+        )
+        .await;
+        let id = job::newest(conn).await.id;
+        job::wait_for(conn, id, 120, "the first state", |job| {
+            job.schema_state == "delete only"
+        })
+        .await;
+        run(second, "BEGIN; UPDATE big SET n = 0 WHERE id = -1").await;
+        run(first, "COMMIT").await;
+        job::wait_for(conn, id, 120, "the second state", |job| {
+            job.schema_state == "write only"
+        })
+        .await;
+        let update = format!(
+            "UPDATE big SET n = n + 10000, body = REPEAT('{round}', {})",
+            body_bytes()
+        );
+        run(large, &format!("BEGIN; {update} WHERE id > 0")).await;
+        run(second, "COMMIT").await;
+        let blocker = format!("connection {}", large.id());
+        let waiting = job::wait_for(conn, id, 120, "the wait", |job| job.comments.contains(&blocker)).await;
+        assert_eq!(waiting.schema_state, "write only");
+        run(large, "COMMIT").await;
+        assert_eq!(
+            job::wait_for(conn, id, 600, "the end", job::Job::is_over)
+                .await
+                .state,
+            "synced"
+        );
+        check(conn, "big").await;
+        let changed = format!("SELECT COUNT(*) FROM big WHERE n = id + 10000 * {round}");
+        assert_eq!(number(conn, &changed).await, ROWS as i64);
+    }
 }

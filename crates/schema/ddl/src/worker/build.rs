@@ -13,6 +13,7 @@ use ilmenite_catalog::{OwnerTerm, TableInfo, directory_of};
 use ilmenite_error::{Error, code};
 use ilmenite_store::rows::{StoredMetadataRow, encode};
 use ilmenite_store::{Check, EntryDigest, GcHold, Timestamp, Transaction};
+use ilmenite_table::whole_tables;
 use ilmenite_task::{Task, TaskError, TaskSpec, TaskState, TaskStatus};
 use tokio_util::sync::CancellationToken;
 
@@ -28,11 +29,21 @@ impl Worker {
     /// Takes the timestamp at which the build scans rows and ingests entries. The index is write-only on
     /// every node by now, so every later commit maintains it. Garbage collection is held at this timestamp,
     /// because the tombstones that concurrent DML writes must survive to hide the ingested entries.
-    pub(super) async fn take_snapshot(&self, job: &mut Job) -> StepResult<()> {
-        job.snapshot = match self.store.pending_ingests().filter(|_| job.imports_in_place()) {
+    ///
+    /// Returns `false` if the job `ingests`, and must first wait for a large transaction that writes to its table.
+    pub(super) async fn take_snapshot(&self, job: &mut Job, ingests: bool) -> StepResult<bool> {
+        let snapshot = match self.store.pending_ingests().filter(|_| job.imports_in_place()) {
             Some(pending) => pending.timestamp().await?,
             None => self.store.ingest_timestamp().await?,
         };
+        let table = self.catalog.view().table_by_id(job.table_id).cloned();
+        let written = table.filter(|_| ingests && !job.statement.imports());
+        for range in whole_tables(written.map_or(Vec::new(), |table| table.ids_in_keys())) {
+            if self.store.has_staged_writes_at(&range, snapshot).await {
+                return Ok(false);
+            }
+        }
+        job.snapshot = snapshot;
         let (id, ts) = (job.hold_id(), job.snapshot.prev());
         let held = self.store.set_gc_hold(GcHold { id, ts }).await;
         let safe_point = self.store.gc_safe_point().await?;
@@ -46,7 +57,7 @@ impl Worker {
                 let class = ErrorClass::Transient;
                 Err(DdlError::Internal { class, message }.into())
             }
-            held => Ok(held?),
+            held => Ok(held.map(|()| true)?),
         }
     }
 

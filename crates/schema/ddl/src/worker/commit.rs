@@ -55,7 +55,7 @@ impl Worker {
         stored: &StoredMetadataRow<Job>,
         mut job: Job,
         term: &OwnerTerm,
-        action: StepAction,
+        mut action: StepAction,
     ) -> StepResult<Job> {
         crate::failpoint("ddl::step::before")?;
         let _version_lock = match action {
@@ -69,7 +69,10 @@ impl Worker {
             action,
             StepAction::StartValidation | StepAction::StartBuild | StepAction::StartNumbering
         ) {
-            self.take_snapshot(&mut job).await?;
+            let ingests = action != StepAction::StartValidation;
+            if !self.take_snapshot(&mut job, ingests).await? {
+                action = StepAction::AwaitWriters;
+            }
         }
         let (unchanged, deleted_ranges) = (job.clone(), job.delete_ranges);
         let mut txn = Transaction::begin(&self.store, TxnMode::Optimistic).await?;

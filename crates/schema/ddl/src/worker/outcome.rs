@@ -69,6 +69,8 @@ pub(super) enum StepAction {
     MakeWriteOnly,
     StartValidation,
     StartBuild,
+    /// Makes the job wait for the table's transactions, and then repeat its stage.
+    AwaitWriters,
     Barrier,
     StartFinish,
     /// Adds the foreign keys that were deferred until the indexes were built.

@@ -61,7 +61,7 @@ impl<'a> Step<'a> {
             StepAction::StartValidation | StepAction::StartNumbering | StepAction::StartFinish => {
                 table = Some(self.task_table().await?)
             }
-            StepAction::Barrier => self.touch_table().await?,
+            StepAction::Barrier | StepAction::AwaitWriters => self.touch_table().await?,
             StepAction::Postpone => self.postpone().await?,
             StepAction::AddForeignKeys => self.add_deferred_foreign_keys().await?,
             StepAction::AllocateNumbers => self.allocate_numbers().await?,

@@ -37,9 +37,6 @@ impl TableWriter {
         options: WriteOptions<'_>,
         outcomes: &mut Vec<RowOutcome>,
     ) -> Result<bool> {
-        if self.may_have_backfill {
-            txn.keep_in_memory();
-        }
         if self.table.ends_with_transaction {
             let (start, end) = table_range(self.table.id);
             txn.keep_private(KeyRange::new(start, end));

@@ -196,6 +196,8 @@ impl RowChangeWriter<'_> {
         if index.writes_notes {
             for (entry, row) in [old, new].into_iter().zip(self.rows()) {
                 if let (true, true, Some((table, handle))) = (entry.present, entry.distinct, row) {
+                    // Notes belong to no table, so they cannot be staged.
+                    txn.keep_in_memory();
                     note.clear();
                     let index_ids = (self.writer.table.id, index.id);
                     let partition = index.global.then_some(table);

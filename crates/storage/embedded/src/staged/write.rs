@@ -52,6 +52,7 @@ impl EmbeddedStage {
         self.core.check_space(purpose)?;
         let locks = &self.core.transactions.locks;
         locks.try_lock(self.start_ts, &end_key(self.start_ts), LockKind::Exclusive)?;
+        let _registering = self.core.keyspaces.staged.registering.read().await;
         let (ts, writing) = (self.core.oracle.piece_timestamp().await?, Arc::new(()));
         self.pieces.push(Some(ts));
         let partitions = Vec::from_iter(writes.iter().map(|writes| writes.prefix.clone()));

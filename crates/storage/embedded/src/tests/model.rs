@@ -311,8 +311,7 @@ async fn ingest_keys(s: &EmbeddedStore, model: &mut Model, partition: u8, keys: 
         .any(|(began, commit_ts)| (*began..*commit_ts).contains(&ts))
     {
         // Skip an ingest whose timestamp is between a large transaction's start and commit. This cannot
-        // happen in production, because a transaction that writes to an index being built keeps its writes in
-        // memory. See `Transaction::keep_in_memory`.
+        // happen in production; see `Store::has_staged_writes_at`.
         return;
     }
     if ts < model.safe_point {

@@ -158,10 +158,8 @@ impl Transaction {
         }
     }
 
-    /// Disables staging for the rest of the transaction. This is required when it writes to an index that is
-    /// being built. Concurrent writes must have later timestamps than the entries that the build ingests, in
-    /// order to override them. A write staged before the build's snapshot would be stored at an earlier
-    /// timestamp. Spilling to the node's disk stays possible.
+    /// Disables staging for the rest of the transaction, because it has many writes that cannot be staged. Spilling to
+    /// the node's disk stays possible.
     pub fn keep_in_memory(&mut self) {
         self.large.in_memory = true;
     }
