@@ -8,7 +8,6 @@
 
 mod chunk;
 mod decode;
-mod delta;
 mod encode;
 mod patch;
 mod vectorized;
@@ -18,7 +17,6 @@ pub(crate) use chunk::RowCells;
 pub use chunk::{CellVector, RowChunk};
 pub use decode::RowDecoder;
 pub(crate) use decode::handle_column;
-pub use delta::{apply_delta, encode_delta};
 pub(crate) use encode::column_id;
 pub use encode::{RowEncoder, RowWriter};
 pub use patch::RowPatch;

@@ -1,12 +1,13 @@
 //! Connects a script job's session to the job's journal.
 //!
 //! - `JournalRecorder` adds the changed rows and the job's next checkpoint to each commit of the session.
-//!   `orphans` finds those whose revert must ignore their children.
+//!   `orphans` finds those whose revert must ignore their children, and `short_images` omits the unchanged columns.
 //! - `saved_session` stores the session's state, so that another node can continue the job.
 
 mod orphans;
 mod row_images;
 mod saved_session;
+mod short_images;
 
 use std::sync::Arc;
 
@@ -24,6 +25,7 @@ use crate::summary::recorder::DigestedPlan;
 
 pub use row_images::{decode_image, decoder_of};
 pub use saved_session::SavedSession;
+pub use short_images::{ShortImages, ValueDigest};
 
 /// The size at which the rows continue in another entry.
 const ENTRY_BYTES: usize = 512 << 10;
@@ -99,10 +101,7 @@ impl JournalRecorder {
         (catalog, table): (&Catalog, &TableRef),
         ts: Timestamp,
     ) -> Result<()> {
-        let mut header = RowChanges {
-            has_deltas: catalog.has_version(SAFE_DEFAULTS).await?,
-            ..RowChanges::new(table, self.checks_foreign_keys)
-        };
+        let (mut header, mut shortener) = (RowChanges::new(table, self.checks_foreign_keys), None);
         for (start, end) in Vec::from_iter(table.physical_ids().map(record_range)) {
             let mut rest = KeyRange::new(start, end);
             while let Some(mut rows) = txn.next_changes(&mut rest, ts).await? {
@@ -111,6 +110,9 @@ impl JournalRecorder {
                     let earlier = RowMoves::read(txn.store(), table).await?.count();
                     header.row_moves = Some(earlier.wrapping_add(header.moves_rows.into()));
                     header.times = Some((txn.start_ts(), ts));
+                    if !header.moves_rows && catalog.has_version(SAFE_DEFAULTS).await? {
+                        shortener = ShortImages::new(table)?;
+                    }
                 }
                 // After a move, equal values can belong to different rows.
                 rows.retain(|row| header.moves_rows || row.old != row.new);
@@ -127,6 +129,9 @@ impl JournalRecorder {
                         ..header.clone()
                     };
                     push_entries(txn, write, (table, &unchecked), adopting)?;
+                }
+                if let Some(shortener) = &shortener {
+                    shortener.shorten(&mut rows, &[])?;
                 }
                 push_entries(txn, write, (table, &header), rows)?;
                 write.write_ahead(catalog).await?;

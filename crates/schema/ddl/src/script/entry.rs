@@ -1,14 +1,12 @@
 //! The entries of a journal, and their encoding.
 //!
 //! An entry is a line of JSON. For rows, their keys and old values follow it, and the new values are stored under a
-//! second key, so that two versions of a large row never share one value. The new value of an updated row can be
-//! a delta, which has only the changed columns.
+//! second key, so that two versions of a large row never share one value.
 
 use bytes::{Buf, BufMut, Bytes};
 use ilmenite_alter::{DdlError, JobId, Result, StepRole};
 use ilmenite_base::json_codec;
 use ilmenite_catalog::{TableId, TableInfo};
-use ilmenite_codec::row::{RowWriter, apply_delta, encode_delta};
 use ilmenite_store::rows::{decode, encode};
 use ilmenite_store::{KeyChange, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -47,9 +45,6 @@ pub struct RowChanges {
     /// The reason why the entry's only row has not been restored, if the entry is a conflict.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conflict: Option<ConflictReason>,
-    /// Whether the updated rows are stored as deltas. `rows` has whole rows in any case.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_deltas: bool,
     #[serde(skip)]
     pub rows: Vec<KeyChange>,
 }
@@ -64,7 +59,6 @@ impl RowChanges {
             times: None,
             moves_rows: false,
             conflict: None,
-            has_deltas: false,
             rows: Vec::new(),
         }
     }
@@ -125,9 +119,9 @@ enum EntryHeader {
 json_codec!(EntryHeader);
 
 /// Appends a value after its length. The length is incremented, so that zero can stand for `None`.
-fn put_value(out: &mut Vec<u8>, value: Option<&[u8]>) {
+fn put_value(out: &mut Vec<u8>, value: Option<&Bytes>) {
     out.put_u32(value.map_or(0, |value| value.len() as u32 + 1));
-    out.extend_from_slice(value.unwrap_or_default());
+    out.extend_from_slice(value.map_or(&[], |value| value));
 }
 
 fn damaged() -> DdlError {
@@ -160,23 +154,10 @@ impl JournalEntry {
             }
         };
         let (mut main, mut new) = ([&encode(&header)?[..], b"\n"].concat(), Vec::new());
-        let has_deltas = matches!(header, EntryHeader::Rows(RowChanges { has_deltas: true, .. }));
-        let (mut writer, mut delta) = (RowWriter::new(), Vec::new());
-        main.reserve(
-            rows.iter()
-                .map(|row| 8 + row.key.len() + row.old.as_ref().map_or(0, Bytes::len))
-                .sum(),
-        );
         for row in &rows {
             put_value(&mut main, Some(&row.key));
-            put_value(&mut main, row.old.as_deref());
-            if let (true, Some(old), Some(whole)) = (has_deltas, &row.old, &row.new) {
-                delta.clear();
-                encode_delta(old, whole, &mut writer, &mut delta).map_err(|_| damaged())?;
-                put_value(&mut new, Some(&delta));
-            } else {
-                put_value(&mut new, row.new.as_deref());
-            }
+            put_value(&mut main, row.old.as_ref());
+            put_value(&mut new, row.new.as_ref());
         }
         Ok([main, new])
     }
@@ -187,19 +168,12 @@ impl JournalEntry {
         match decode(key, &main.split_to(line_end + 1))? {
             EntryHeader::Job(step) => Ok(JournalEntry::Job(step)),
             EntryHeader::Rows(mut changes) => {
-                let mut writer = RowWriter::new();
                 while !main.is_empty() {
-                    let mut row = KeyChange {
+                    changes.rows.push(KeyChange {
                         key: take_value(&mut main)?.ok_or_else(damaged)?,
                         old: take_value(&mut main)?,
                         new: take_value(&mut new)?,
-                    };
-                    if let (true, Some(old), Some(new)) = (changes.has_deltas, &row.old, &mut row.new) {
-                        let mut whole = Vec::new();
-                        apply_delta(old, new, &mut writer, &mut whole).map_err(|_| damaged())?;
-                        *new = whole.into();
-                    }
-                    changes.rows.push(row);
+                    });
                 }
                 Ok(JournalEntry::Rows(changes))
             }

@@ -1,14 +1,15 @@
 //! Converts journaled rows to the present definition of their table, which may have changed since.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ilmenite_catalog::{ColumnInfo, TableInfo, TableRef};
+use ilmenite_catalog::{ColumnId, ColumnInfo, TableInfo, TableRef};
 use ilmenite_codec::key::{decode_record_handle, decode_table_id, record_key};
 use ilmenite_codec::row::RowDecoder;
 use ilmenite_ddl::{ConflictReason, RowChanges};
 use ilmenite_error::{Error, Result};
-use ilmenite_session::journal::decode_image;
+use ilmenite_session::journal::{ShortImages, ValueDigest, decode_image};
 use ilmenite_table::{
     HandleMaker, Partitioner, TableWriter, convert_to_column, handle_layout, is_same_value, missing_value,
     row_column,
@@ -39,6 +40,9 @@ pub(super) struct Projection {
     new_handles: Option<HandleMaker>,
     partitioner: Option<Arc<Partitioner>>,
     retained: RetainedProjection,
+    short_images: Option<ShortImages>,
+    /// The present position of each recorded column that still exists, and whether its values are stored as they were.
+    positions: BTreeMap<ColumnId, (usize, bool)>,
     /// Whether the rows have had other handles meanwhile, under which a change of their keys was no move.
     is_rekeyed: bool,
 }
@@ -51,11 +55,28 @@ pub(super) fn has_same_type(recorded: &ColumnInfo, present: &ColumnInfo) -> bool
         && (a.flen <= b.flen || a.is_integer())
 }
 
+fn present_positions(recorded: &TableInfo, table: &TableInfo) -> BTreeMap<ColumnId, (usize, bool)> {
+    let position = |old: &ColumnInfo| {
+        let column = table
+            .public_columns()
+            .find(|column| column.lineage() == old.lineage())?;
+        Some((old.id, (column.offset, has_same_type(old, column))))
+    };
+    recorded.public_columns().filter_map(position).collect()
+}
+
 fn changed_since(table: &TableInfo, what: impl std::fmt::Display) -> Error {
     refused(format!(
         "cannot restore the rows of table {}, because {what}; undo that change first",
         table.name
     ))
+}
+
+fn has_new_key(table: &TableInfo, column: &ColumnInfo) -> Error {
+    changed_since(
+        table,
+        format_args!("its primary key has the new column {}", column.name),
+    )
 }
 
 impl Projection {
@@ -121,10 +142,7 @@ impl Projection {
         let is_key =
             |column: &&ColumnInfo| !has_same_handles && column.field_type.flags.has(FieldFlags::PRI_KEY);
         if let Some(column) = table.public_columns().filter(is_key).find(is_new) {
-            return Err(changed_since(
-                table,
-                format_args!("its primary key has the new column {}", column.name),
-            ));
+            return Err(has_new_key(table, column));
         }
         let columns = stored
             .iter()
@@ -137,6 +155,8 @@ impl Projection {
             new_handles: (!has_same_handles).then(|| HandleMaker::new(table)).transpose()?,
             partitioner: Partitioner::for_table(table)?,
             retained: RetainedProjection::new(recorded, &stored[..public], table)?,
+            short_images: ShortImages::new(recorded)?,
+            positions: present_positions(recorded, table),
             is_rekeyed,
             table: table.clone(),
         })
@@ -176,7 +196,8 @@ impl Projection {
                     self.retained.take_returned(image, values)?;
                 }
             }
-            let key = self.present_key(&row.key, &change, writer)?;
+            let omitted = self.omitted(row.new.as_deref())?;
+            let key = self.present_key(&row.key, &change, writer, omitted.is_empty())?;
             let is_relocated = self.table.id == entry.table.0 && key != row.key;
             let origin = Origin {
                 checks_foreign_keys: entry.checks_foreign_keys,
@@ -193,12 +214,39 @@ impl Projection {
                     || entry.conflict == Some(ConflictReason::Moved),
                 hold,
                 retained,
+                omitted,
                 key,
                 change,
                 origin,
             });
         }
         Ok(rows)
+    }
+
+    /// Returns the present positions of the columns that a new image omits, with their digests.
+    fn omitted(&self, image: Option<&[u8]>) -> Result<Vec<(usize, ValueDigest)>> {
+        let Some((images, image)) = self.short_images.as_ref().zip(image) else {
+            return Ok(Vec::new());
+        };
+        let present = |(id, digest)| {
+            let (at, is_same) = *self.positions.get(&id)?;
+            Some((at, if is_same { digest } else { ValueDigest::UNKNOWN }))
+        };
+        let omitted = Vec::from_iter(images.omitted(image)?.into_iter().filter_map(present));
+        let is_unknown_key = |column: &&ColumnInfo| {
+            column.field_type.flags.has(FieldFlags::PRI_KEY)
+                && omitted
+                    .iter()
+                    .any(|(at, _)| *at == column.offset || column.is_generated())
+        };
+        match self
+            .new_handles
+            .as_ref()
+            .and_then(|_| self.table.public_columns().find(is_unknown_key))
+        {
+            Some(column) => Err(has_new_key(&self.table, column)),
+            None => Ok(omitted),
+        }
     }
 
     fn change(&self, old: Option<Vec<Datum>>, new: Option<Vec<Datum>>, is_conflict: bool) -> Result<Change> {
@@ -216,6 +264,17 @@ impl Projection {
                 &self.table,
                 format_args!("job {job} has dropped column {name}"),
             ));
+        }
+        let is_own =
+            |(at, source): (usize, &Source)| matches!(source, Source::Recorded(own, None) if *own == at);
+        let fits = |old: &Vec<Datum>| {
+            let is_valid = |at: usize| {
+                !(old[at].is_null() && self.table.columns[at].field_type.is_not_null() && is_changed(at))
+            };
+            old.len() == self.sources.len() && (0..old.len()).all(is_valid)
+        };
+        if self.sources.iter().enumerate().all(is_own) && old.as_ref().is_some_and(fits) {
+            return Ok(Change { old, new });
         }
         let project = |row: &Vec<Datum>, is_old: bool| -> Result<Vec<Datum>> {
             let value = |(column, source): (&ColumnInfo, &Source)| {
@@ -268,7 +327,13 @@ impl Projection {
     }
 
     /// Returns the key that a journaled row has now. A copy of the table can have changed it.
-    fn present_key(&self, key: &Bytes, change: &Change, writer: &TableWriter) -> Result<Bytes> {
+    fn present_key(
+        &self,
+        key: &Bytes,
+        change: &Change,
+        writer: &TableWriter,
+        is_whole: bool,
+    ) -> Result<Bytes> {
         let (partitioner, id) = (
             self.partitioner.as_ref(),
             decode_table_id(key).unwrap_or_default(),
@@ -286,7 +351,9 @@ impl Projection {
             .cloned()
             .unwrap_or_default();
         writer.complete(None, &mut values)?;
-        writer.derive_missing(&mut values, &|_| true)?;
+        if is_whole {
+            writer.derive_missing(&mut values, &|_| true)?;
+        }
         let id = match partitioner {
             Some(partitions) => partitions.ids()[partitions.locate(&values, None)?.unwrap_or(0)],
             None => self.table.id,

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use ilmenite_catalog::{ColumnInfo, TableInfo};
 use ilmenite_ddl::ConflictReason;
+use ilmenite_session::journal::ValueDigest;
 use ilmenite_store::Timestamp;
 use ilmenite_table::is_same_value;
 use ilmenite_types::{Datum, FieldFlags};
@@ -22,6 +23,8 @@ pub(super) struct RecordedRow {
     pub key: Bytes,
     pub change: Change,
     pub retained: Vec<RetainedChange>,
+    /// The positions of the unchanged columns for which the journal has only digests, and `change` arbitrary values.
+    pub omitted: Vec<(usize, ValueDigest)>,
     pub origin: Origin,
     /// Whether the row, if it is missing, may have left with its partition or have changed its key unnoticed.
     pub may_be_elsewhere: bool,
@@ -48,6 +51,15 @@ pub(super) struct Circumstances {
     pub accepts_old_values: bool,
     /// The reason why the row must not be written.
     pub exclusion: Option<ConflictReason>,
+}
+
+/// The result of comparing the omitted columns with those of the present row.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum OmittedValues {
+    Equal,
+    /// They are equal, apart from some that have been converted.
+    Unknown,
+    Changed,
 }
 
 #[derive(Default)]
@@ -85,6 +97,11 @@ impl RecordedRow {
             }
         }
         let (own, Change { old, mut new }) = (&mut self.change, later.change);
+        self.omitted = later.omitted;
+        self.omitted.retain(|(at, _)| match (&own.old, &own.new) {
+            (Some(old), Some(new)) => is_same_value(&old[*at], &new[*at]),
+            _ => false,
+        });
         match (&mut own.old, &own.new, old) {
             // An application has inserted the deleted row in between, which remains the conflict.
             (_, None, Some(_)) => return,
@@ -113,7 +130,7 @@ impl RecordedRow {
     pub(super) fn judge(
         &self,
         table: &TableInfo,
-        present: Option<&[Datum]>,
+        (present, omitted): (Option<&[Datum]>, OmittedValues),
         circumstances: Circumstances,
     ) -> Verdict {
         let Change { old, new } = &self.change;
@@ -122,7 +139,7 @@ impl RecordedRow {
             conflict: Some((self.change.clone(), reason)),
         };
         let is = |row: &Option<Vec<Datum>>| match (row, present) {
-            (Some(row), Some(present)) => are_equal(table, row, present),
+            (Some(row), Some(present)) => omitted == OmittedValues::Equal && are_equal(table, row, present),
             (row, present) => row.is_none() && present.is_none(),
         };
         // After a move, one key's old and new values can belong to different rows, so only whole rows are compared.
@@ -142,7 +159,8 @@ impl RecordedRow {
             (_, Some(_), None) => Verdict::default(),
             (Some(_), None, Some(_)) => conflict(ConflictReason::KeyTaken),
             (Some(old), Some(new), Some(present)) if !is_whole => {
-                let mut verdict = by_column(table, [old, new, present], circumstances);
+                let is_untouched = || omitted != OmittedValues::Changed && are_equal(table, new, present);
+                let mut verdict = by_column(table, [old, new, present], is_untouched, circumstances);
                 if !self.retained.is_empty() {
                     verdict.restored.get_or_insert_with(|| Some(present.to_vec()));
                 }
@@ -174,7 +192,12 @@ impl RecordedRow {
     }
 }
 
-fn by_column(table: &TableInfo, [old, new, present]: [&[Datum]; 3], circumstances: Circumstances) -> Verdict {
+fn by_column(
+    table: &TableInfo,
+    [old, new, present]: [&[Datum]; 3],
+    is_untouched: impl Fn() -> bool,
+    circumstances: Circumstances,
+) -> Verdict {
     let (mut restored, mut remaining): (Option<Vec<Datum>>, Option<Vec<Datum>>) = (None, None);
     for column in table.public_columns().filter(|column| !column.is_generated()) {
         let at = column.offset;
@@ -182,7 +205,7 @@ fn by_column(table: &TableInfo, [old, new, present]: [&[Datum]; 3], circumstance
             continue;
         }
         // A later update within the same second leaves an equal stamp.
-        if is_same_value(&present[at], &new[at]) && (!is_stamp(column) || are_equal(table, new, present)) {
+        if is_same_value(&present[at], &new[at]) && (!is_stamp(column) || is_untouched()) {
             restored.get_or_insert_with(|| present.to_vec())[at] = old[at].clone();
         } else if !(is_stamp(column)
             || circumstances.accepts_old_values && is_same_value(&present[at], &old[at]))

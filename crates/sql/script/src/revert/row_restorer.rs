@@ -6,12 +6,12 @@ use bytes::Bytes;
 use ilmenite_catalog::{ColumnInfo, TableRef};
 use ilmenite_codec::Handle;
 use ilmenite_codec::key::{decode_record_handle, decode_table_id};
-use ilmenite_codec::row::{RowDecoder, RowWriter};
+use ilmenite_codec::row::{RowDecoder, RowView, RowWriter};
 use ilmenite_ddl::{ConflictReason, RowChanges};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::EvalContext;
 use ilmenite_session::SessionContext;
-use ilmenite_session::journal::{decode_image, decoder_of};
+use ilmenite_session::journal::{ShortImages, ValueDigest, decode_image, decoder_of};
 use ilmenite_store::{Check, KeyChange, Timestamp, Transaction};
 use ilmenite_table::{
     DuplicateHandling, OldRow, Row, RowChange, RowExtender, RowOutcome, TableCodec, TableWriter, WriteOptions,
@@ -19,7 +19,7 @@ use ilmenite_table::{
 use ilmenite_types::Datum;
 
 use super::retained::{RetainedChange, RetainedColumns};
-use super::row_change::{Change, Circumstances, Origin, RecordedRow};
+use super::row_change::{Change, Circumstances, OmittedValues, Origin, RecordedRow};
 
 pub(super) struct PlannedRow {
     pub key: Bytes,
@@ -34,6 +34,7 @@ pub(super) struct PlannedRow {
     restored_retained: Vec<RetainedChange>,
     conflict: Option<(Change, ConflictReason)>,
     retained: Vec<RetainedChange>,
+    omitted: Vec<(usize, ValueDigest)>,
     pub origin: Origin,
 }
 
@@ -59,6 +60,7 @@ pub(super) struct RowRestorer {
     decoder: RowDecoder,
     virtual_columns: RowExtender,
     retained: RetainedColumns,
+    short_images: Option<ShortImages>,
     wait: Duration,
 }
 
@@ -70,6 +72,7 @@ impl RowRestorer {
             decoder: decoder_of(table)?,
             virtual_columns: RowExtender::new(table, ColumnInfo::is_virtual)?,
             retained: RetainedColumns::new(table)?,
+            short_images: ShortImages::new(table)?,
             wait,
         })
     }
@@ -112,7 +115,11 @@ impl RowRestorer {
         {
             row.hold.get_or_insert(ConflictReason::Converted);
         }
-        let mut verdict = row.judge(self.table(), before.as_deref(), circumstances);
+        let omitted = match present.as_ref().zip(before.as_ref()) {
+            Some((stored, values)) => self.fill_omitted(&mut row, stored, values)?,
+            None => OmittedValues::Unknown,
+        };
+        let mut verdict = row.judge(self.table(), (before.as_deref(), omitted), circumstances);
         let mut restored_retained = row.retained.clone();
         if let (Some(Some(values)), Some(old)) = (&verdict.restored, &row.change.old) {
             restored_retained.retain(|change| self.retained.is_restored(change, values, old));
@@ -135,8 +142,30 @@ impl RowRestorer {
             conflict: verdict.conflict,
             restored_retained,
             retained: row.retained,
+            omitted: row.omitted,
             origin: row.origin,
         })
+    }
+
+    /// Gives the omitted columns of `row` the values of the present row, and compares their digests.
+    fn fill_omitted(&self, row: &mut RecordedRow, stored: &Bytes, values: &[Datum]) -> Result<OmittedValues> {
+        let (stored, mut result) = (RowView::new(stored)?, OmittedValues::Equal);
+        for &(at, digest) in &row.omitted {
+            for image in [&mut row.change.old, &mut row.change.new].into_iter().flatten() {
+                image[at] = values[at].clone();
+            }
+            let images = self
+                .short_images
+                .as_ref()
+                .filter(|_| digest != ValueDigest::UNKNOWN);
+            let present = images.map(|images| images.digest(&stored, self.table().columns[at].id));
+            result = result.max(match present.transpose()?.flatten() {
+                None => OmittedValues::Unknown,
+                Some(present) if present == digest => OmittedValues::Equal,
+                Some(_) => OmittedValues::Changed,
+            });
+        }
+        Ok(result)
     }
 
     fn decode(&self, key: &[u8], stored: &Bytes) -> Result<Vec<Datum>> {
@@ -195,16 +224,24 @@ impl RowRestorer {
             self.writer.complete(None, &mut values)?;
             self.encode((row, &values), base, retained).map(Some)
         };
+        let mut rows = vec![KeyChange {
+            key: row.key.clone(),
+            old: image(&change.old, &row.retained)?,
+            new: image(&change.new, &[])?,
+        }];
+        if let Some(images) = self.short_images.as_ref().filter(|_| !row.omitted.is_empty()) {
+            let known = row
+                .omitted
+                .iter()
+                .map(|(at, digest)| (self.table().columns[*at].id, *digest));
+            images.shorten(&mut rows, &Vec::from_iter(known))?;
+        }
         Ok(Some(RowChanges {
             row_moves: row.origin.row_moves,
             times: row.origin.times,
             moves_rows: row.origin.moves_rows,
             conflict: Some(*reason),
-            rows: vec![KeyChange {
-                key: row.key.clone(),
-                old: image(&change.old, &row.retained)?,
-                new: image(&change.new, &[])?,
-            }],
+            rows,
             ..RowChanges::new(self.table(), row.origin.checks_foreign_keys)
         }))
     }
