@@ -35,7 +35,8 @@
 //! fjall snapshot. A `scan` splits its range by keyspace (`segment`) and iterates over each part with a
 //! cursor (`scan::cursor`), which switches to the range cache where most entries are old versions. `lookup`
 //! reads many keys or short ranges in one pass. Forward reads get their `entries` directly from SSTs (`sst`)
-//! where possible, bypassing fjall's slower iterator. Scans in both directions jump over `dead_spans`, which are
+//! where possible, bypassing fjall's slower iterator. Point reads skip the SSTs that cannot have their version.
+//! Scans in both directions jump over `dead_spans`, which are
 //! runs of deleted keys. A small change to a large value is stored as a `delta`, which reads expand.
 //!
 //! **Bulk operations.** `ingest` writes sorted pairs at a given timestamp directly to SSTs, bypassing the

@@ -45,20 +45,20 @@ enum RangeReadEnd {
 
 impl<'c> Lookup<'c> {
     /// Opens a reader for keys from `first` onwards. Returns `None` if `first` is not in the keyspace of an
-    /// existing table or index. `is_long` marks a long read, which must not evict other blocks from the block
-    /// cache. `reads_ranges` is whether `read` may be called.
+    /// existing table or index. `reads_ranges` is whether `read` may be called. Such a read can be long, so it
+    /// evicts no blocks from the block cache.
     fn open(
         (keyspaces, view): (&'c Keyspaces, &'c View),
         first: &[u8],
         ts: Timestamp,
-        (is_long, reads_ranges): (bool, bool),
+        reads_ranges: bool,
     ) -> Result<Option<Self>> {
         let prefix = keyspaces.partition_of(first);
         let Some(keyspace) = keyspaces.lookup_in(view, prefix).filter(|of| !of.is_default()) else {
             return Ok(None);
         };
         let reach = ReadBounds {
-            is_long,
+            is_long: reads_ranges,
             ..ReadBounds::onward(&first[prefix.len()..])
         };
         let points = (!reads_ranges).then(|| EntryIter::of_points(keyspaces, view, &keyspace, reach));
@@ -219,8 +219,8 @@ pub(crate) fn read_ranges(
     // Check the safe point after taking the snapshot, because garbage collection cannot remove versions
     // from an open snapshot.
     core.gc.check_readable(ts)?;
-    let kind = (true, !ranges.iter().take(count).all(KeyRange::is_point));
-    let Some(mut lookup) = Lookup::open((&core.keyspaces, &view), &first.start, ts, kind)? else {
+    let reads_ranges = !ranges.iter().take(count).all(KeyRange::is_point);
+    let Some(mut lookup) = Lookup::open((&core.keyspaces, &view), &first.start, ts, reads_ranges)? else {
         return Ok(false);
     };
     while count > 0
@@ -269,7 +269,7 @@ pub(crate) fn for_each_version<K: AsRef<[u8]>>(
                     return Ok(());
                 }
             }
-        } else if let Some(mut lookup) = Lookup::open((keyspaces, view), first, ts, (false, false))? {
+        } else if let Some(mut lookup) = Lookup::open((keyspaces, view), first, ts, false)? {
             for at in same {
                 if let Some((commit_ts, value)) = lookup.get(key(at))?
                     && !visit(*at, commit_ts, value)
