@@ -453,6 +453,14 @@ pub struct Join {
     /// Whether a LIMIT above needs only the first few rows, so that the join should return rows early rather
     /// than fill large batches.
     pub returns_rows_early: bool,
+    pub unique: UniqueSides,
+}
+
+/// The sides of a join that are known to have at most one match for each row of the other side.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct UniqueSides {
+    pub left: bool,
+    pub right: bool,
 }
 
 #[derive(Debug)]

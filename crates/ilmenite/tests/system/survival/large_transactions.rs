@@ -245,6 +245,31 @@ async fn write_much(conn: &mut Conn) -> String {
     insert
 }
 
+/// The keys of all rows would not fit in the quota.
+#[tokio::test(flavor = "multi_thread")]
+async fn join_on_a_unique_key_does_not_remember_its_rows() {
+    let server = Server::with_args(&["--memory-limit", "536870912"]).await;
+    let conn = &mut server.connect().await;
+    for table in ["t", "u"] {
+        let rows = fill(table, 60_000, "1");
+        run(
+            conn,
+            &format!("CREATE TABLE {table} (id INT PRIMARY KEY, n INT); {rows}"),
+        )
+        .await;
+    }
+    run(conn, "SET tidb_mem_quota_query = 4 << 20").await;
+    let mut expected = 60_000;
+    for tables in ["t STRAIGHT_JOIN u", "u STRAIGHT_JOIN t"] {
+        for method in ["HASH_JOIN", "MERGE_JOIN", "INL_JOIN"] {
+            let update = format!("UPDATE /*+ {method}(t, u) */ {tables} ON t.id = u.id SET t.n = t.n + u.n");
+            within(600, &update, run(conn, &update)).await;
+            expected += 60_000;
+            assert_eq!(number(conn, "SELECT SUM(n) FROM t").await, expected, "{update}");
+        }
+    }
+}
+
 /// Returns an INSERT or REPLACE on `big` with ids starting at `first`. It writes more than a transaction
 /// buffers in memory under a 512 MiB memory limit.
 fn many(verb: &str, first: u64, last: &str) -> String {

@@ -399,3 +399,34 @@ async fn updates_and_deletes_in_all_their_forms() {
     assert_eq!(rows(s, "SELECT id FROM w").await, ["4"]);
     node.stop().await;
 }
+
+/// Distinct keys can equal one value of another type or collation, and a part of a key can repeat.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn join_updates_a_row_once_if_a_unique_key_matches_it_twice() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    for statement in [
+        "CREATE TABLE t (id INT PRIMARY KEY, name VARCHAR(5), n INT)",
+        "INSERT INTO t VALUES (1, 'a', 0)",
+        "CREATE TABLE u (digits VARCHAR(5) PRIMARY KEY, name VARCHAR(5) COLLATE utf8mb4_bin NOT NULL UNIQUE, \
+         a INT NOT NULL, b INT NOT NULL, c INT UNIQUE, UNIQUE (a, b))",
+        "INSERT INTO u VALUES ('1', 'a', 1, 1, NULL), ('01', 'A', 1, 2, NULL)",
+    ] {
+        ok(s, statement).await;
+    }
+    for on in [
+        "u.digits = t.id",
+        "u.name = t.name COLLATE utf8mb4_0900_ai_ci",
+        "u.a = t.id",
+        "u.c <=> NULLIF(t.id, 1)",
+    ] {
+        for tables in ["t STRAIGHT_JOIN u", "u STRAIGHT_JOIN t"] {
+            for method in ["HASH_JOIN", "MERGE_JOIN", "INL_JOIN"] {
+                let update = format!("UPDATE /*+ {method}(t, u) */ {tables} ON {on} SET t.n = t.n + 1");
+                assert_eq!(affected(s, &update).await, 1, "{update}");
+            }
+        }
+    }
+    assert_eq!(rows(s, "SELECT n FROM t").await, ["24"]);
+    node.stop().await;
+}

@@ -5,7 +5,7 @@ use ahash::AHashSet;
 use bytes::Bytes;
 use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::Result;
-use ilmenite_plan::{Join, JoinMethod, Node, NodeKind, SubqueryPlan, TargetTable};
+use ilmenite_plan::{Node, NodeKind, SubqueryPlan, TargetTable};
 
 use super::context::DmlContext;
 use super::selection::SelectedRows;
@@ -145,11 +145,10 @@ impl Executor for BufferedRows<'_> {
 fn meets_rows_once(targets: &[TargetTable], rows: &Node) -> bool {
     fn is_once(node: &Node, target: &TargetTable) -> bool {
         match &node.kind {
-            NodeKind::Join(join) => {
-                !scans_of_target(&join.left, target).is_empty()
-                    && is_once(&join.left, target)
-                    && (!join.kind.gives_pairs() || looks_up_one_row(join))
-            }
+            NodeKind::Join(join) => match scans_of_target(&join.left, target).is_empty() {
+                true => join.unique.left && is_once(&join.right, target),
+                false => (join.unique.right || !join.kind.gives_pairs()) && is_once(&join.left, target),
+            },
             NodeKind::Filter { input, .. }
             | NodeKind::Project { input, .. }
             | NodeKind::Sort { input, .. }
@@ -160,16 +159,6 @@ fn meets_rows_once(targets: &[TargetTable], rows: &Node) -> bool {
         }
     }
     matches!(targets, [target] if is_once(rows, target))
-}
-
-/// Returns whether a join finds the right row by one value of a unique key.
-fn looks_up_one_row(join: &Join) -> bool {
-    let (JoinMethod::Index, NodeKind::Table(scan)) = (&join.method, &join.right.kind) else {
-        return false;
-    };
-    scan.partitions.is_none()
-        && scan.path.is_point()
-        && scan.path.bounds().iter().all(|bound| bound.points() == Some(1))
 }
 
 /// The target rows that a statement has already processed, if its input can repeat them or may be read again.

@@ -1,4 +1,4 @@
-//! Derives the unique keys of an operator's rows, for cardinality estimation and merge joins.
+//! Derives the unique keys of an operator's rows, for cardinality estimation and for joins.
 
 use ilmenite_expr::{Expr, Op};
 use ilmenite_plan::{Node, NodeKind, Slot};

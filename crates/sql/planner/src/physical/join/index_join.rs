@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::{Expr, Op, SubqueryUse};
-use ilmenite_plan::{Join, JoinKind, JoinMethod, Node, NodeKind, Union};
+use ilmenite_plan::{Join, JoinKind, JoinMethod, Node, NodeKind, Union, UniqueSides};
 
 use super::method::PendingJoin;
 use super::unit::{JoinUnit, flatten};
@@ -136,11 +136,12 @@ impl Planner<'_> {
     }
 
     pub(super) fn by_index(&self, sides: PendingJoin, lookup: IndexLookupPlan) -> Result<Node> {
-        let join = |kind, left, right, right_slots, conditions| Join {
+        let join = |kind, left, right, right_slots, conditions, unique| Join {
             kind,
             left,
             right,
             returns_rows_early: false,
+            unique,
             right_slots,
             method: JoinMethod::Index,
             conditions,
@@ -153,13 +154,21 @@ impl Planner<'_> {
                 None => table,
                 Some(before) => {
                     let rows = before.rows * table.rows;
-                    let joined = join(JoinKind::Inner, before, table, of_table, Vec::new());
+                    let joined = join(
+                        JoinKind::Inner,
+                        before,
+                        table,
+                        of_table,
+                        Vec::new(),
+                        UniqueSides::default(),
+                    );
                     Node::new(rows, NodeKind::Join(Box::new(joined)))
                 }
             });
         }
         let right = right.ok_or_else(|| Error::bug("an index join has no inner table"))?;
-        let joined = join(sides.kind, sides.left, right, slots, lookup.later);
+        let unique = self.unique_sides(&sides, &right);
+        let joined = join(sides.kind, sides.left, right, slots, lookup.later, unique);
         Ok(Node::new(sides.rows, NodeKind::Join(Box::new(joined))))
     }
 

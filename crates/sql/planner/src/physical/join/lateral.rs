@@ -3,7 +3,7 @@
 
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::Expr;
-use ilmenite_plan::{Join, JoinKind, JoinMethod, Node, NodeKind};
+use ilmenite_plan::{Join, JoinKind, JoinMethod, Node, NodeKind, UniqueSides};
 
 use super::method::PendingJoin;
 use super::unit::JoinUnit;
@@ -56,6 +56,7 @@ impl Planner<'_> {
             left: sides.left,
             right: Node::new(of_run, NodeKind::Empty),
             returns_rows_early: false,
+            unique: UniqueSides::default(),
             right_slots: block.slots_of(source),
             method: JoinMethod::Apply {
                 alias: block.sources[source].alias.clone(),

@@ -40,7 +40,10 @@ impl Planner<'_> {
             match equality(condition, sides.left_set, sides.right_set, sources) {
                 // Do not use a merge join if any equality cannot be a merge key, because the join would then
                 // have to compare all pairs of rows that match on the other keys.
-                Some((left, right)) => pairs.push(pair_of(condition, left, right)?),
+                Some((left, right)) => pairs.push((
+                    compared_column(condition, left)?,
+                    compared_column(condition, right)?,
+                )),
                 None => others.push(condition.clone()),
             }
         }
@@ -117,29 +120,25 @@ fn slots(pairs: &[MergeKeyPair], key: fn(&MergeKeyPair) -> &SortKey) -> Vec<Slot
     pairs.iter().map(|pair| key(pair).slot).collect()
 }
 
-/// Returns the merge key for an equality, if both operands are columns and the comparison agrees with the
-/// sort order of each column.
-fn pair_of(condition: &Expr, left: &Expr, right: &Expr) -> Option<MergeKeyPair> {
-    let comparer = match &condition.op {
+/// Returns the sort key for an operand of an equality, if it is a column and the comparison agrees with its order.
+pub(super) fn compared_column(equality: &Expr, operand: &Expr) -> Option<SortKey> {
+    let comparer = match &equality.op {
         Op::Compare(CmpOp::Eq, comparer) => comparer.clone(),
         _ => Comparer::Int,
     };
-    let key = |side: &Expr| {
-        let (Op::Column { slot, .. }, ty) = (&side.op, side.field_type()) else {
-            return None;
-        };
-        // TIMESTAMP is excluded because keys are ordered by UTC, whereas rows hold local time, which moves
-        // backwards when daylight saving time ends.
-        let is_plain = !matches!(
-            ty.tp,
-            TypeCode::Timestamp | TypeCode::Enum | TypeCode::Set | TypeCode::Json
-        );
-        (is_plain && Comparer::for_type(ty) == comparer).then(|| SortKey {
-            slot: *slot,
-            descending: false,
-            comparer: comparer.clone(),
-            text: expr_text(side),
-        })
+    let (Op::Column { slot, .. }, ty) = (&operand.op, operand.field_type()) else {
+        return None;
     };
-    key(left).zip(key(right))
+    // TIMESTAMP is excluded because keys are ordered by UTC, whereas rows hold local time, which moves
+    // backwards when daylight saving time ends.
+    let is_plain = !matches!(
+        ty.tp,
+        TypeCode::Timestamp | TypeCode::Enum | TypeCode::Set | TypeCode::Json
+    );
+    (is_plain && Comparer::for_type(ty) == comparer).then(|| SortKey {
+        slot: *slot,
+        descending: false,
+        comparer,
+        text: expr_text(operand),
+    })
 }

@@ -3,10 +3,11 @@
 
 use ilmenite_error::Result;
 use ilmenite_expr::{CmpOp, Comparer, Expr, Op};
-use ilmenite_plan::{Candidate, Join, JoinKind, JoinMethod, Node, NodeKind};
+use ilmenite_plan::{Candidate, Join, JoinKind, JoinMethod, Node, NodeKind, Slot, UniqueSides};
 use ilmenite_types::{Datum, FieldType, TypeCode};
 
 use super::graph::{JoinInputEstimate, classes};
+use super::merge_join::compared_column;
 use super::unit::JoinUnit;
 use crate::condition::{equality, sides_of};
 use crate::logical::join_tree::FromTree;
@@ -143,9 +144,30 @@ impl Planner<'_> {
         }
     }
 
+    /// Determines the sides on which the join's equalities cover a unique key.
+    pub(super) fn unique_sides(&self, sides: &PendingJoin, right: &Node) -> UniqueSides {
+        let sources = |expr: &Expr| self.block.sources_of(expr);
+        let equated = |on| {
+            let (left, right) = equality(on, sides.left_set, sides.right_set, sources)?;
+            Some([left, right].map(|side| compared_column(on, side).map(|key| key.slot)))
+        };
+        let equated: Vec<_> = sides.on.iter().filter_map(equated).collect();
+        let is_unique = |node: &Node, side: usize| {
+            let is_equated = |slot: &Slot| equated.iter().any(|pair| pair[side] == Some(*slot));
+            self.keys_of_rows(node)
+                .iter()
+                .any(|key| key.iter().all(is_equated))
+        };
+        UniqueSides {
+            left: is_unique(&sides.left, 0),
+            right: is_unique(right, 1) || is_one_lookup(right),
+        }
+    }
+
     /// Builds a join that uses no index lookups: a merge join or hash join if there are equality predicates,
     /// and a nested loop join otherwise.
     pub(super) fn by_rows(&self, mut sides: PendingJoin, mut right: Node) -> Node {
+        let unique = self.unique_sides(&sides, &right);
         let merged = self.merged(&mut sides, &mut right);
         let (mut keys, mut conditions) = (Vec::new(), Vec::new());
         if merged.is_some() {
@@ -176,6 +198,7 @@ impl Planner<'_> {
             left: sides.left,
             right,
             returns_rows_early: false,
+            unique,
             right_slots: (0..block.width).filter(is_right).collect(),
             method: match merged {
                 Some(keys) => JoinMethod::Merge { keys },
@@ -186,6 +209,16 @@ impl Planner<'_> {
         };
         Node::new(sides.rows, NodeKind::Join(Box::new(join)))
     }
+}
+
+/// Returns whether a node reads one value of a unique key.
+fn is_one_lookup(node: &Node) -> bool {
+    let NodeKind::Table(scan) = &node.kind else {
+        return false;
+    };
+    scan.partitions.is_none()
+        && scan.path.is_point()
+        && scan.path.bounds().iter().all(|bound| bound.points() == Some(1))
 }
 
 /// Derives a hash join key from `l <=> r` on columns of similar types, by mapping NULL to a substitute value.
