@@ -55,7 +55,7 @@ async fn file_and_its_rollback_continue_after_a_full_disk() {
 async fn full_disk_does_not_release_the_tables_that_a_file_needs() {
     let mut server = Server::start().await;
     server.stop().await;
-    server.set_failpoints(&["ddl::retention::shortage=return".into()]);
+    server.set_failpoints(&["ddl::shortage::before=return".into()]);
     server.restart().await;
     let conn = &mut server.connect().await;
     for table in ["needed", "other"] {

@@ -137,7 +137,7 @@ impl Worker {
 
     /// Returns the missing bytes of disk space, if the shortage has lasted long enough.
     fn lasting_shortfall(&self, shortage_since: &mut Option<Instant>) -> Option<u64> {
-        fail::fail_point!("ddl::retention::shortage", |_| Some(1));
+        fail::fail_point!("ddl::shortage::before", |_| Some(1));
         let shortfall = self.store.disk_shortfall();
         if shortfall == 0 {
             *shortage_since = None;

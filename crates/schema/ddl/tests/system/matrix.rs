@@ -42,7 +42,9 @@ const FOUND: [&str; 1] = [
 ];
 
 /// The failpoints that the matrix deliberately omits.
-const ELSEWHERE: [&str; 6] = [
+const ELSEWHERE: [&str; 7] = [
+    // This failpoint imitates a full disk in the tests of migration files.
+    "ddl::shortage::before",
     // This failpoint imitates the previous program in the rolling upgrade tests.
     "store::newest_version::before",
     // This failpoint is reached only in a store with hundreds of tables. The `embedded` crate tests it.
