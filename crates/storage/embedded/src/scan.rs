@@ -449,7 +449,7 @@ impl EmbeddedScan {
                 true => [0xff; SUFFIX_LEN],
                 // Seek at least past the current entry. It may be an uncommitted version that is stored below
                 // the reader's timestamp, in which case seeking to the reader's timestamp would not advance.
-                false => format::suffix(self.ts.min(ts.prev())),
+                false => format::suffix(self.view.times.newest_place(self.ts).min(ts.prev())),
             };
             let to = [key, &suffix].concat();
             let moved = cursor.iter.as_mut().map_or(Ok(()), |iter| iter.seek(&to));
