@@ -338,20 +338,30 @@ async fn indexes_built_while_the_stream_applies_match_their_table() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn large_transaction_waits_for_an_index_build() {
+async fn large_transaction_waits_for_the_build_of_a_unique_index() {
     let mut pair = Pair::start(&["--memory-limit", "256MiB"]).await;
     pair.replicate(&["CREATE TABLE t (id INT PRIMARY KEY, a INT, v MEDIUMTEXT)"])
         .await;
-    // An open transaction keeps the replica's build from finishing.
-    let mut reader = pair.replica_server.connect().await;
-    run(&mut reader, "BEGIN; SELECT * FROM t").await;
-    pair.replicate(&["CREATE INDEX slow ON t (a)"]).await;
+    // Each open transaction keeps the replica's build in one state.
+    let (mut first, mut reader) = (
+        pair.replica_server.connect().await,
+        pair.replica_server.connect().await,
+    );
+    run(&mut first, "BEGIN; SELECT * FROM t").await;
+    run(
+        &mut pair.replica,
+        "SET ilmenite_ddl_async = ON; CREATE UNIQUE INDEX slow ON t (a)",
+    )
+    .await;
     let server = &pair.replica_server;
-    let has_begun = || async {
+    let is_in = async |state: &str| {
         let job = rows(&mut server.connect().await, "ADMIN SHOW DDL JOBS 1").await;
-        job.concat().contains(&"delete only".to_owned())
+        job.concat().contains(&state.to_owned())
     };
-    wait_until(60, "the build has begun", has_begun).await;
+    wait_until(60, "the build has begun", || is_in("delete only")).await;
+    run(&mut reader, "BEGIN; SELECT * FROM t").await;
+    run(&mut first, "COMMIT").await;
+    wait_until(60, "writers maintain the index", || is_in("write only")).await;
     let fill = "INSERT INTO t WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 700) \
                 SELECT i, i, REPEAT('x', 60000) FROM n";
     run(&mut pair.source, fill).await;
@@ -362,6 +372,7 @@ async fn large_transaction_waits_for_an_index_build() {
     wait_until(120, "the applier waits", is_waiting).await;
     run(&mut reader, "COMMIT").await;
     pair.replicate(&[]).await;
+    job::wait_for_all(&mut pair.replica, 60).await;
     let indexed = "SELECT COUNT(a) FROM t FORCE INDEX (slow)";
     assert_eq!(value(&mut pair.replica, indexed).await, "700");
 }

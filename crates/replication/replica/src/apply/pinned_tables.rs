@@ -87,10 +87,10 @@ impl TargetCache {
     }
 }
 
-/// Returns whether a job is building or dropping an index of the table. A transaction that writes to such a
-/// table cannot move its writes to the store before it commits.
+/// Returns whether a job is building a unique index of the table. A transaction that changes its keys cannot move its
+/// writes to the store before it commits.
 pub(super) fn is_building(table: &TableRef) -> bool {
-    let mut indexes = table.indexes.iter();
+    let mut indexes = table.indexes.iter().filter(|index| index.unique);
     indexes.any(|index| index.state != SchemaState::Public && !index.awaits_publish())
 }
 
