@@ -68,6 +68,7 @@ pub use typing::assignment::assigned;
 pub use typing::cast::coerced;
 pub use typing::collation::common_type;
 pub use typing::compare::comparison;
+pub use typing::mixed_strings::in_encoding_of;
 pub use window::{
     Frame, FrameBound, UNNAMED_WINDOW, WindowCall, WindowFunction, frame_rows, is_frame_offset,
 };

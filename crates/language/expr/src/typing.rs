@@ -7,6 +7,7 @@ pub(crate) mod collation;
 pub(crate) mod compare;
 pub(crate) mod control_flow;
 mod fixed_scale;
+pub(crate) mod mixed_strings;
 pub(crate) mod parameter;
 pub(crate) mod pattern;
 pub(crate) mod temporal_operands;

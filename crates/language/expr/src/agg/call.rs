@@ -9,6 +9,7 @@ use ilmenite_kernel::types::{self, EvalType};
 use ilmenite_types::{FieldFlags, FieldType, TypeCode};
 
 use crate::node::{Coercibility, Expr, Op};
+use crate::typing::mixed_strings::in_encoding_of;
 use crate::typing::{cast, collation};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -165,6 +166,9 @@ impl AggregateCall {
         // DISTINCT has no effect on MIN and MAX.
         let distinct = distinct && !matches!(kind, AggregateKind::Min | AggregateKind::Max);
         let (ty, coercibility) = result_type(kind, &args, div_increment)?;
+        if kind == AggregateKind::GroupConcat {
+            args = args.into_iter().map(|arg| in_encoding_of(arg, &ty)).collect();
+        }
         Ok(AggregateCall {
             kind,
             distinct,

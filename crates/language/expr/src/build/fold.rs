@@ -13,6 +13,7 @@ use super::ExprBuilder;
 use crate::TextForm;
 use crate::node::{Coercibility, ConstantOrigin, Expr, Op, Purity};
 use crate::options::ExprUse;
+use crate::typing::mixed_strings::encode_parts;
 
 /// The maximum size of an operand or result of constant folding. Larger values are computed at run time,
 /// where evaluation does not hold up other tasks and can be cancelled.
@@ -28,6 +29,9 @@ fn bytes_of(value: &Datum) -> usize {
 
 impl ExprBuilder<'_> {
     pub(super) fn finish(&mut self, mut expr: Expr) -> Result<Expr> {
+        if self.scope.usage() != ExprUse::Definition {
+            encode_parts(&mut expr);
+        }
         // Fold the implicit casts of constant operands. The exception is a cast to string in a branch of IF,
         // CASE or similar, because numeric context uses the branch's value from before the cast (see
         // `chooses_own_number`).

@@ -11,6 +11,7 @@ use super::{ExprBuilder, WindowCallPart};
 use crate::agg::call::AggregateKind;
 use crate::node::{Coercibility, Expr};
 use crate::sort_order::SortOrder;
+use crate::typing::mixed_strings::in_encoding_of;
 use crate::typing::{arith, cast, collation, compare, time};
 use crate::window::{
     Frame, FrameBound, UNNAMED_WINDOW, WindowCall, WindowFunction, frame_rows, is_frame_offset,
@@ -90,7 +91,9 @@ impl ExprBuilder<'_> {
         };
         ty.flags.set(FieldFlags::NOT_NULL, value.is_none());
         let args = value.into_iter().chain(default);
-        let args = args.map(|arg| cast::coerced(arg, &ty)).collect();
+        let args = args
+            .map(|arg| in_encoding_of(cast::coerced(arg, &ty), &ty))
+            .collect();
         let call = new_call(function, args, count, ty);
         if let Some(count) = &call.count {
             let known = if count.is_constant() {

@@ -366,7 +366,7 @@ pub(crate) fn is_text_parameter(x: &Expr) -> bool {
 }
 
 /// Returns whether the binary string `x` is computed from a client's value that may be invalid in `charset`.
-fn may_be_invalid_text(x: &Expr, charset: &Charset) -> bool {
+pub(super) fn may_be_invalid_text(x: &Expr, charset: &Charset) -> bool {
     x.text_form == TextForm::Invalid
         || (is_text_parameter(x) && charset.is_kept())
         || x.args.iter().any(|arg| may_be_invalid_text(arg, charset))

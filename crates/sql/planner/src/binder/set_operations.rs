@@ -2,7 +2,7 @@
 //! of all branches.
 
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Coercibility, Expr, Op, coerced, common_type};
+use ilmenite_expr::{Coercibility, Expr, Op, coerced, common_type, in_encoding_of};
 use ilmenite_parser::sql::{self, Expr as Ast, QueryBody, SetOperation};
 use ilmenite_plan::{ResultColumn, SetKind};
 use ilmenite_types::{Collation, FieldType, TypeCode};
@@ -116,7 +116,7 @@ impl Binder<'_> {
         for row in &mut rows {
             for (expr, column) in row.iter_mut().zip(&mut columns) {
                 let given = std::mem::replace(expr, Expr::null());
-                *expr = coerced(given, &column.field_type);
+                *expr = in_encoding_of(coerced(given, &column.field_type), &column.field_type);
                 column.never_null &= expr.is_never_null(&|_| None);
             }
         }

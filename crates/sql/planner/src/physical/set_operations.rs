@@ -1,7 +1,7 @@
 //! Plans UNION, EXCEPT, INTERSECT and recursive CTEs.
 
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::{Comparer, Expr, assigned, coerced};
+use ilmenite_expr::{Comparer, Expr, assigned, coerced, in_encoding_of};
 use ilmenite_plan::{Node, NodeKind, QueryPlan, RecursiveCtePlan, ResultColumn, SetKind, SetOp, Union};
 use ilmenite_types::TypeCode;
 
@@ -164,6 +164,7 @@ fn converted(branch: QueryPlan, columns: &[ResultColumn]) -> Node {
 }
 
 fn cast_value(expr: Expr, column: &ResultColumn) -> Expr {
+    let expr = in_encoding_of(expr, &column.field_type);
     match column.field_type.tp {
         TypeCode::Bit => expr,
         _ if column.field_type.is_blob() => coerced(expr, &column.field_type),
