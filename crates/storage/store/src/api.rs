@@ -324,8 +324,8 @@ pub trait StagedWrites: Send + Sync {
     fn release_staged_keys(&self, runs: &[WriteRun]);
 
     /// Preserves the locks on these keys when the keys are staged later, so that they are still held if those
-    /// writes are undone.
-    fn keep_locks(&mut self, keys: &[Bytes]);
+    /// writes are undone. `None` stands for all keys that the transaction has locked by now.
+    fn keep_locks(&mut self, keys: Option<Vec<Bytes>>);
 
     /// Returns the number of `write` calls so far.
     fn written(&self) -> usize;

@@ -113,8 +113,9 @@ impl StagedWrites for EmbeddedStage {
         locks.unlock(self.start_ts, Some(&keys));
     }
 
-    fn keep_locks(&mut self, keys: &[Bytes]) {
-        self.kept_locks = keys.iter().cloned().collect();
+    fn keep_locks(&mut self, keys: Option<Vec<Bytes>>) {
+        let keys = keys.unwrap_or_else(|| self.core.transactions.locks.keys_of(self.start_ts));
+        self.kept_locks = keys.into_iter().collect();
     }
 
     fn written(&self) -> usize {

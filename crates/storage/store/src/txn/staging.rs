@@ -64,9 +64,9 @@ pub(super) struct StagingState {
     pub times: usize,
     /// For each key prefix, one sample key and the number of staged writes.
     groups: BTreeMap<Vec<u8>, (Bytes, u64)>,
-    /// The number of `StagedWrites::write` calls that preceded the current statement. It is set only once the
-    /// current statement has spilled.
-    before_statement: Option<usize>,
+    /// The number of `StagedWrites::write` calls that preceded the current statement, and the earlier writes that the
+    /// engine has left in the buffer. It is set only once the current statement has spilled.
+    before_statement: Option<(usize, BTreeMap<Bytes, Write>)>,
     /// Whether the transaction consists of one statement and always ends with it.
     pub of_one_statement: bool,
     /// Whether spilling is forbidden, because the writes must not reach the store before the commit.
@@ -79,9 +79,6 @@ pub(super) struct StagingState {
     pub in_batch: bool,
     /// The number of keys in `LockerState::remembered` that were locked before the current statement.
     locked_before: usize,
-    /// Whether the engine refused to stage some writes, from any statement, so that they stayed in the
-    /// buffer.
-    kept: bool,
     /// Whether some writes or locks were lost, so that the transaction can only be rolled back.
     broken: bool,
 }
@@ -286,12 +283,10 @@ impl Transaction {
         self.roll_back_runs(0);
         self.large.times = savepoint.times;
         let before = self.large.before_statement.take();
-        // If `REMEMBERED_LOCKS` was reached, some locks of earlier statements were not recorded, and undoing
-        // the spilled writes may release them.
-        let loses_locks = self.large.locked_before == REMEMBERED_LOCKS;
-        self.large.broken = self.large.kept || before.is_none() || loses_locks;
-        if let (Some(stage), Some(before)) = (&mut self.large.stage, before) {
-            stage.undo_to(before);
+        self.large.broken = before.is_none();
+        if let (Some(stage), Some((pieces, kept))) = (&mut self.large.stage, before) {
+            stage.undo_to(pieces);
+            self.keep_writes(kept);
         }
     }
 
@@ -331,7 +326,7 @@ impl Transaction {
                 locks.has_staged_writes = true;
             }
             self.clear_prefetched();
-            let (of_statement, since) = match self.large.before_statement {
+            let (of_statement, since) = match &self.large.before_statement {
                 None if !self.large.of_one_statement => (
                     self.split_off_statement(),
                     self.oldest_savepoint.unwrap_or(u64::MAX),
@@ -346,12 +341,12 @@ impl Transaction {
             self.large.broken = true;
             self.begin_piece(RunSelection::Before(since)).await?;
             self.persist_writes(earlier).await?;
-            if let (Some(stage), None) = (&mut self.large.stage, self.large.before_statement) {
+            if let (Some(stage), None) = (&mut self.large.stage, &self.large.before_statement) {
                 let locks = self.locker.state.lock();
                 let locked = locks.remembered.iter().take(self.large.locked_before);
                 let locked: Vec<Bytes> = locked.map(|(key, _)| Bytes::copy_from_slice(key)).collect();
-                stage.keep_locks(&locked);
-                self.large.before_statement = Some(stage.written());
+                stage.keep_locks((locked.len() < REMEMBERED_LOCKS).then_some(locked));
+                self.large.before_statement = Some((stage.written(), self.writes.clone()));
             }
             self.begin_piece(runs).await?;
             match with_map {
@@ -455,7 +450,6 @@ impl Transaction {
         if !piece.is_empty() {
             kept.extend(stage.write(piece).await?);
         }
-        self.large.kept |= !kept.is_empty();
         let epoch = 0;
         self.keep_writes(
             kept.into_iter()
