@@ -63,7 +63,7 @@ impl AttemptContext<'_> {
 
     /// Returns a runtime for a statement that writes rows while it is still reading its input. The runtime
     /// reads only committed data, so the statement never sees its own writes (the Halloween problem). It also
-    /// misses the transaction's earlier writes, so it is valid only if there are none.
+    /// misses the transaction's earlier writes, so it is valid only for the tables without any.
     pub(crate) fn reading_committed(&self) -> Runtime<'_> {
         Runtime {
             env: self.write.env,

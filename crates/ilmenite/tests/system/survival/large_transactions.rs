@@ -322,6 +322,62 @@ async fn failed_large_statement_preserves_earlier_writes_and_locks() {
     assert_eq!(number(&mut a, "SELECT COUNT(*) FROM big").await, 1);
 }
 
+/// The transaction has more locks than it remembers, and the marker of a moved row, which cannot be staged.
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_large_statement_preserves_any_number_of_locks() {
+    let server = Server::with_args(&["--memory-limit", "536870912"]).await;
+    let (a, b) = (&mut server.connect().await, &mut server.connect().await);
+    let fill = fill("big (id, n)", 66_000, "0");
+    run(
+        a,
+        &format!("CREATE TABLE big (id INT PRIMARY KEY, n INT, body LONGTEXT); {fill}"),
+    )
+    .await;
+    run(a, "SET transaction_isolation = 'READ-COMMITTED'; BEGIN").await;
+    run(
+        a,
+        "SELECT SUM(n) FROM big FOR UPDATE; UPDATE big SET id = -1 WHERE id = 1",
+    )
+    .await;
+    assert_eq!(
+        refused(a, &many("REPLACE", 65_900, ", (0, 1e15, '')")).await,
+        1264
+    );
+    assert_eq!(
+        refused(b, "SELECT n FROM big WHERE id = 65950 FOR UPDATE NOWAIT").await,
+        3572
+    );
+    run(a, "COMMIT").await;
+    let state = rows(a, "SELECT MIN(id), COUNT(*), COUNT(body) FROM big").await;
+    assert_eq!(state, [["-1", "66000", "0"]]);
+}
+
+/// The rows would fit neither in memory nor in temporary files.
+#[tokio::test(flavor = "multi_thread")]
+async fn update_reads_as_it_writes_after_a_write_to_another_table() {
+    let server = Server::with_args(&["--memory-limit", "536870912", "--tmp-storage-quota", "1048576"]).await;
+    let conn = &mut server.connect().await;
+    run(
+        conn,
+        "CREATE TABLE big (id INT PRIMARY KEY, n INT, body LONGTEXT); CREATE TABLE log (n INT)",
+    )
+    .await;
+    run(conn, &many("INSERT", 1, "")).await;
+    run(
+        conn,
+        "SET tidb_mem_quota_query = 32 << 20; BEGIN; INSERT INTO log VALUES (7)",
+    )
+    .await;
+    run(conn, "UPDATE big SET n = n + 1; COMMIT").await;
+    run(conn, "BEGIN; INSERT INTO log VALUES (8)").await;
+    run(
+        conn,
+        "UPDATE big SET n = n + (SELECT MAX(n) FROM log) WHERE id < 11; COMMIT",
+    )
+    .await;
+    assert_eq!(number(conn, "SELECT SUM(n) FROM big").await, 3080);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn transaction_reads_its_own_flushed_writes() {
     let server = Server::with_args(&["--memory-limit", "536870912"]).await;

@@ -25,7 +25,10 @@ pub(crate) async fn run<'a>(cx: &mut DmlContext<'a>, plan: &'a DeletePlan) -> Re
     let limit = UnfilledLimit::of(cx, &plan.rows, &plan.targets)?.filter(|_| may_skip);
     let mut seen = SeenRows::new(&plan.targets, &plan.rows, limit.is_some(), cx.env());
     let (first, mode) = match plan.leading_target {
-        _ if !cx.observes_writes => (0, InputMode::unobserved(cx, seen.may_repeat())?),
+        _ if !cx.observes_writes => (
+            0,
+            InputMode::unobserved(cx, (&plan.rows, &plan.subqueries), seen.may_repeat())?,
+        ),
         Some(at) if may_write_first(&plan.targets, at) && !is_self_joined(&plan.rows, &plan.targets[at]) => (
             at,
             InputMode::observing(&plan.rows, &plan.subqueries, &plan.targets[at], false),

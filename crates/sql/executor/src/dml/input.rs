@@ -5,7 +5,8 @@ use ahash::AHashSet;
 use bytes::Bytes;
 use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::Result;
-use ilmenite_plan::{Node, NodeKind, SubqueryPlan, TargetTable};
+use ilmenite_plan::{Node, NodeKind, SubqueryPlan, TableScan, TargetTable};
+use ilmenite_table::whole_tables;
 
 use super::context::DmlContext;
 use super::selection::SelectedRows;
@@ -21,7 +22,7 @@ use crate::runtime::{Executor, MemoryGuard, Runtime};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum InputMode {
-    /// Committed rows are read between the writes. This is valid only if the transaction has written nothing.
+    /// Committed rows are read between the writes. This is valid only if the transaction has not written to their tables.
     Committed,
     /// Rows are read between the writes, which must not affect the scans.
     Interleaved,
@@ -33,8 +34,20 @@ pub(super) enum InputMode {
 
 impl InputMode {
     /// Chooses the mode for a statement whose expressions cannot observe its writes.
-    pub(super) fn unobserved(cx: &mut DmlContext<'_>, may_repeat_rows: bool) -> Result<Self> {
-        Ok(match !may_repeat_rows && cx.txn.lock()?.is_read_only() {
+    pub(super) fn unobserved(
+        cx: &mut DmlContext<'_>,
+        (rows, subqueries): (&Node, &[SubqueryPlan]),
+        may_repeat_rows: bool,
+    ) -> Result<Self> {
+        let txn = cx.txn.lock()?;
+        let is_written = |scan: &&TableScan| {
+            let mut ranges = whole_tables(scan.table.ids_in_keys()).into_iter();
+            ranges.any(|range| txn.may_have_written(&range))
+        };
+        // A read of one key gains nothing, because it is never buffered.
+        let is_unwritten =
+            || rows.only_key().is_none() && !scans_in(Some(rows), subqueries).iter().any(is_written);
+        Ok(match !may_repeat_rows && (txn.is_read_only() || is_unwritten()) {
             true => InputMode::Committed,
             false => InputMode::Buffered,
         })

@@ -147,7 +147,7 @@ impl<'a> RowBuilder<'a> {
     async fn insert_query(&mut self, cx: &mut DmlContext<'a>, query: &'a QueryPlan) -> Result<()> {
         let plan = self.plan;
         let mode = if !cx.observes_writes {
-            InputMode::unobserved(cx, false)?
+            InputMode::unobserved(cx, (&query.root, &plan.subqueries), false)?
         } else if scans_in(Some(&query.root), &plan.subqueries)
             .iter()
             .any(|scan| scan.table.id == plan.table.info.id)

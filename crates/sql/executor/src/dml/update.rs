@@ -101,7 +101,7 @@ fn write_order(
         )
     };
     if !cx.observes_writes {
-        let mode = InputMode::unobserved(cx, may_repeat_rows)?;
+        let mode = InputMode::unobserved(cx, (&plan.rows, &plan.subqueries), may_repeat_rows)?;
         return Ok(((mode == InputMode::Committed || !is_reread(0)).then_some(0), mode));
     }
     let Some(at) = plan
