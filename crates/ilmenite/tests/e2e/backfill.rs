@@ -162,6 +162,27 @@ async fn statement_that_depends_on_its_batches_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn conflict_shows_no_generated_column() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(
+        conn,
+        "CREATE TABLE t (id INT PRIMARY KEY, u INT UNIQUE, g INT AS (u * 100) STORED)",
+    )
+    .await;
+    run(
+        conn,
+        "INSERT INTO t (id, u) VALUES (1, 5); BATCH LIMIT 100 DELETE FROM t",
+    )
+    .await;
+    let id = last_job(conn).await;
+    run(conn, "INSERT INTO t (id, u) VALUES (2, 5)").await;
+    assert!(control(conn, "UNDO", id).await.contains("is incomplete"));
+    let listed = "SELECT OLD_VALUES FROM information_schema.ddl_conflicts";
+    assert_eq!(rows(conn, listed).await, [["id=1, u=5"]]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn undo_keeps_newer_writes_and_lists_the_conflicts() {
     let server = Server::start().await;
     let conn = &mut server.connect().await;

@@ -152,7 +152,8 @@ async fn describe(
             recorded.is_common_handle && column.field_type.flags.has(FieldFlags::PRI_KEY)
         };
         values.retain(|(column, _)| {
-            changed.is_empty() || changed.contains(&column.lineage()) || is_key(column)
+            let is_in_conflict = changed.is_empty() || changed.contains(&column.lineage());
+            (is_in_conflict && !column.is_generated()) || is_key(column)
         });
         Some(columns_text(&values))
     };
