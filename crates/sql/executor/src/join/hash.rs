@@ -83,6 +83,16 @@ impl JoinHashTable {
         None
     }
 
+    pub(super) fn first(&self) -> Option<&Row> {
+        self.rows.first()
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.rows.clear();
+        self.of_key.clear();
+        self.memory.reset();
+    }
+
     /// Removes and returns all rows with their keys.
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = (Vec<u8>, Row)> {
         let mut rows = std::mem::take(&mut self.rows);

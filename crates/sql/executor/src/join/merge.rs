@@ -49,8 +49,8 @@ pub(super) struct MergeJoin<'p> {
     matching: JoinMatcher<'p>,
     left: MergeJoinInput<'p>,
     right: MergeJoinInput<'p>,
-    /// The first right row of the current key, and all right rows with that key.
-    group: Option<(Row, JoinHashTable)>,
+    /// The right rows with the current key. It is created with the first of them.
+    group: Option<JoinHashTable>,
     current: Option<RowProbe>,
 }
 
@@ -77,27 +77,29 @@ impl<'p> MergeJoin<'p> {
         Ok(Ordering::Equal)
     }
 
+    fn first_of_group(&self) -> Option<&Row> {
+        self.group.as_ref()?.first()
+    }
+
     /// Advances the right side to the rows whose key equals that of `left`. Returns whether there are any.
     async fn seek(&mut self, left: &[Datum], rt: &Runtime<'_>) -> Result<bool> {
         if self.keys.iter().any(|(key, _)| left[key.slot] == Datum::Null) {
             return Ok(false);
         }
-        if let Some((first, _)) = &self.group
+        if let Some(first) = self.first_of_group()
             && self.order(left, first, rt)?.is_eq()
         {
             return Ok(true);
         }
-        self.group = None;
+        self.group.iter_mut().for_each(JoinHashTable::clear);
         let is_one_enough = !self.matching.kind.gives_pairs() && self.matching.conditions.is_empty();
         while let Some(mut right) = self.right.next(rt).await? {
             match self.order(left, &right, rt)? {
                 Ordering::Greater => {}
-                Ordering::Equal if is_one_enough && self.group.is_some() => {}
+                Ordering::Equal if is_one_enough && self.first_of_group().is_some() => {}
                 Ordering::Equal => {
                     rt.env.statement.detach_retained(&mut [&mut right]);
-                    let (_, kept) = self
-                        .group
-                        .get_or_insert_with(|| (right.clone(), JoinHashTable::new(rt)));
+                    let kept = self.group.get_or_insert_with(|| JoinHashTable::new(rt));
                     if kept.add(Vec::new(), right).is_some() {
                         return Err(Error::query_memory_exceeded(rt.env.settings.connection_id));
                     }
@@ -108,7 +110,7 @@ impl<'p> MergeJoin<'p> {
                 }
             }
         }
-        Ok(self.group.is_some())
+        Ok(self.first_of_group().is_some())
     }
 }
 
@@ -118,7 +120,7 @@ impl Executor for MergeJoin<'_> {
         out.clear();
         let mut limit = BatchLimit::new(rt.env.statement);
         while limit.has_room(out) {
-            if let (Some(trial), Some((_, kept))) = (&mut self.current, &self.group)
+            if let (Some(trial), Some(kept)) = (&mut self.current, &self.group)
                 && trial.resume(kept, &self.matching, rt, out).await?
             {
                 break;
@@ -127,7 +129,7 @@ impl Executor for MergeJoin<'_> {
             if self.returns_rows_early && !out.is_empty() && self.left.rows.is_empty() {
                 break;
             }
-            let is_over = self.group.is_none() && self.right.executor.is_none();
+            let is_over = self.first_of_group().is_none() && self.right.executor.is_none();
             if is_over && !self.matching.kind.gives_left(false) {
                 break;
             }

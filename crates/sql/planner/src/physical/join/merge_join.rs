@@ -1,10 +1,10 @@
 //! Merge join planning. Both inputs are sorted by the join keys, so only the right rows with the current key
 //! value are buffered.
 //!
-//! A vectorized hash join is faster as long as its hash table fits in memory. Without a hint, a merge join is
-//! therefore chosen only if both inputs are very large and already sorted, and the right input is unique on
-//! the join keys. Uniqueness is required because the buffered rows of one key cannot spill to disk. Inputs
-//! are sorted for a merge join only if a hint requests it.
+//! A vectorized hash join is faster as long as its hash table fits in memory, but the joins of an UPDATE or DELETE
+//! are not vectorized. Without a hint, a merge join is therefore chosen only if both inputs are large and already
+//! sorted, and the right input is unique on the join keys. Uniqueness is required because the buffered rows of one key
+//! cannot spill to disk. Inputs are sorted for a merge join only if a hint requests it.
 
 use std::sync::Arc;
 
@@ -19,6 +19,8 @@ use crate::physical::node_builders::sort;
 
 /// The number of rows at which a hash table roughly fills a statement's default memory quota.
 const MANY_ROWS: f64 = 10_000_000.0;
+/// The number of rows from which an UPDATE or DELETE gains from needing no hash table.
+const MANY_WRITE_ROWS: f64 = 10_000.0;
 
 /// The left and right sort keys of one join equality.
 type MergeKeyPair = (SortKey, SortKey);
@@ -30,7 +32,12 @@ impl Planner<'_> {
         let hinted = self.block.hints.by_merge;
         let is_hinted = sides.left_set & !hinted == 0 || sides.right_set & !hinted == 0;
         let may_be = (sides.left_set | sides.right_set) & self.block.hints.not_by_merge == 0;
-        let is_worth_it = may_be && right.rows >= MANY_ROWS && sides.left.rows >= MANY_ROWS / 10.0;
+        let many = if self.block.is_write {
+            MANY_WRITE_ROWS
+        } else {
+            MANY_ROWS
+        };
+        let is_worth_it = may_be && right.rows >= many && sides.left.rows >= many / 10.0;
         if !is_hinted && !is_worth_it {
             return None;
         }
