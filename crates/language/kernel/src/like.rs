@@ -22,7 +22,9 @@ enum LikeToken {
 
 /// The number of steps after which a LIKE match counts as slow and is moved off the async runtime, so that it
 /// does not delay other tasks. This many steps take 1 to 2 ms.
-const FEW_STEPS: usize = 1 << 18;
+const FEW_STEPS: usize = 1 << 17;
+/// The most bytes that a `%` skips in one step.
+const SKIPPED_BYTES: usize = 32;
 /// The maximum number of literal segments between `%` wildcards for which a LIKE pattern uses the byte-wise
 /// fast path. The limit exists because each segment's substring searcher takes hundreds of bytes.
 const MAX_PARTS: usize = 16;
@@ -208,14 +210,26 @@ impl LikePattern {
             match retry {
                 Some((after, from)) if from < text.len() => {
                     let (_, len) = next_char(&text[from..], collation);
-                    retry = Some((after, from + len));
-                    piece = after;
-                    at = from + len;
+                    at = from + len + self.mismatches(after, &text[from + len..]);
+                    (retry, piece) = (Some((after, at)), after);
                 }
                 _ => return Some(false),
             }
         }
         None
+    }
+
+    /// Counts some leading ASCII characters of `text` that do not match the token at the position `piece`.
+    fn mismatches(&self, piece: usize, text: &[u8]) -> usize {
+        match (self.pieces.get(piece), &self.ascii_classes) {
+            (None, _) => text.len(),
+            (Some(LikeToken::Char(p)), Some(classes)) if p.is_ascii() => {
+                let differs =
+                    |byte: &&u8| byte.is_ascii() && classes[**byte as usize] != classes[*p as usize];
+                text.iter().take(SKIPPED_BYTES).take_while(differs).count()
+            }
+            _ => 0,
+        }
     }
 }
 
@@ -283,6 +297,25 @@ mod tests {
             all = longer.chain([String::new()]).collect();
         }
         all
+    }
+
+    #[test]
+    fn ignoring_case_and_accents_equals_matching_folded_text() {
+        let fold = |text: &str| text.replace(['A', 'ä'], "a");
+        let (values, ctx) = (texts(&['A', 'ä', 'b'], 4), EvalContext::default());
+        let matches = |text: &str, pattern: &str, collation| {
+            let pattern = LikePattern::compile(pattern.as_bytes(), None, collation);
+            pattern.matches(text.as_bytes(), collation, &ctx).unwrap()
+        };
+        for pattern in texts(&['a', 'ä', 'b', '%'], 4) {
+            for text in &values {
+                assert_eq!(
+                    matches(text, &pattern, Collation::UTF8MB4_0900_AI_CI),
+                    matches(&fold(text), &fold(&pattern), Collation::UTF8MB4_BIN),
+                    "{text} LIKE {pattern}"
+                );
+            }
+        }
     }
 
     #[test]

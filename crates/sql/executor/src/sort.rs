@@ -169,63 +169,82 @@ pub(crate) fn compare(a: &Row, b: &Row, keys: &[SortKey], eval: &EvalContext) ->
 const BYTES_PER_CHECK: usize = 1 << 20;
 const MAX_ROWS_PER_CHECK: usize = 1024;
 
+/// A row with an abbreviation of its first sort key, which decides most comparisons without an access to the row.
+type AbbreviatedRow = (u64, Row);
+
+/// Takes the rows. All abbreviations are zero unless every row has one.
+fn abbreviate(rows: &mut Vec<Row>, keys: &[SortKey]) -> Vec<AbbreviatedRow> {
+    let mut are_valid = true;
+    let mut rows = Vec::from_iter(std::mem::take(rows).into_iter().map(|row| {
+        let abbreviation = keys.first().filter(|_| are_valid).and_then(|key| {
+            let number = key.comparer.leading(&row[key.slot])?;
+            Some(if key.descending { !number } else { number })
+        });
+        are_valid = abbreviation.is_some();
+        (abbreviation.unwrap_or_default(), row)
+    }));
+    if !are_valid {
+        rows.iter_mut().for_each(|(abbreviation, _)| *abbreviation = 0);
+    }
+    rows
+}
+
+fn compare_abbreviated(
+    a: &AbbreviatedRow,
+    b: &AbbreviatedRow,
+    keys: &[SortKey],
+    eval: &EvalContext,
+) -> Result<Ordering> {
+    match a.0.cmp(&b.0) {
+        Ordering::Equal => compare(&a.1, &b.1, keys, eval),
+        order => Ok(order),
+    }
+}
+
 /// Sorts the rows with a stable bottom-up merge sort. A single call to a library sort could neither be
 /// cancelled nor yield to other statements.
 async fn sort_rows(rows: &mut Vec<Row>, keys: &[SortKey], rt: &Runtime<'_>) -> Result<()> {
-    let eval = &rt.eval;
     let largest = rows.iter().map(|row| row_bytes(row)).max().unwrap_or_default();
     let run = (BYTES_PER_CHECK / (largest as usize).max(1)).clamp(1, MAX_ROWS_PER_CHECK);
-    for run in rows.chunks_mut(run) {
+    let (mut sorted, mut merged) = (abbreviate(rows, keys), Vec::new());
+    for run in sorted.chunks_mut(run) {
         rt.env.statement.turn().await?;
-        sort_run(run, keys, eval)?;
+        sort_run(run, keys, &rt.eval)?;
     }
     let mut length = run;
-    while length < rows.len() {
-        let mut merged = Vec::with_capacity(rows.len());
-        for pair in rows.chunks_mut(2 * length) {
+    while length < sorted.len() {
+        merged.reserve_exact(sorted.len());
+        for pair in sorted.chunks_mut(2 * length) {
             let (left, right) = pair.split_at_mut(length.min(pair.len()));
             merge(left, right, &mut merged, keys, run, rt).await?;
         }
-        *rows = merged;
+        std::mem::swap(&mut sorted, &mut merged);
+        merged.clear();
         length *= 2;
     }
+    drop(merged);
+    *rows = sorted.into_iter().map(|(_, row)| row).collect();
     Ok(())
 }
 
-/// Sorts a short run without yielding. If every row's first key has an order-preserving integer prefix, the
-/// prefixes decide most comparisons without accessing the rows.
-fn sort_run(run: &mut [Row], keys: &[SortKey], eval: &EvalContext) -> Result<()> {
-    let leading = |row: &Row| {
-        let key = keys.first()?;
-        let number = key.comparer.leading(&row[key.slot])?;
-        Some(if key.descending { !number } else { number })
-    };
-    let numbers: Option<Vec<u64>> = run.iter().map(leading).collect();
-    let numbers = numbers.into_iter().flatten().chain(std::iter::repeat(0));
-    let mut led: Vec<(u64, Row)> = Vec::with_capacity(run.len());
-    led.extend(numbers.zip(run.iter_mut().map(std::mem::take)));
+/// Sorts a short run without yielding.
+fn sort_run(run: &mut [AbbreviatedRow], keys: &[SortKey], eval: &EvalContext) -> Result<()> {
     let mut failed = None;
-    led.sort_by(|a, b| {
-        a.0.cmp(&b.0).then_with(|| match compare(&a.1, &b.1, keys, eval) {
-            Ok(order) => order,
-            Err(e) => {
-                failed.get_or_insert(e);
-                Ordering::Equal
-            }
+    run.sort_by(|a, b| {
+        compare_abbreviated(a, b, keys, eval).unwrap_or_else(|error| {
+            failed.get_or_insert(error);
+            Ordering::Equal
         })
     });
-    for (place, (_, row)) in run.iter_mut().zip(led) {
-        *place = row;
-    }
     failed.map_or(Ok(()), Err)
 }
 
 /// Merges two sorted runs into `out`. `look` is the number of rows between checks for yielding and
 /// cancellation.
 async fn merge(
-    left: &mut [Row],
-    right: &mut [Row],
-    out: &mut Vec<Row>,
+    left: &mut [AbbreviatedRow],
+    right: &mut [AbbreviatedRow],
+    out: &mut Vec<AbbreviatedRow>,
     keys: &[SortKey],
     look: usize,
     rt: &Runtime<'_>,
@@ -235,7 +254,7 @@ async fn merge(
         if (l + r).is_multiple_of(look) {
             rt.env.statement.turn().await?;
         }
-        let row = if compare(&left[l], &right[r], keys, &rt.eval)?.is_le() {
+        let row = if compare_abbreviated(&left[l], &right[r], keys, &rt.eval)?.is_le() {
             l += 1;
             &mut left[l - 1]
         } else {
