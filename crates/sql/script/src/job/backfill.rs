@@ -325,6 +325,7 @@ impl Runner {
             first_pairs: limit.min(1024),
             // Only the speed limit needs the size of the rows.
             key_only: self.task.job.reorg.max_write_speed == 0,
+            bypass_cache: true,
             ..ScanOptions::default()
         };
         let store = &self.session.engine.store;

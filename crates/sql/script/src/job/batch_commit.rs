@@ -40,11 +40,14 @@ impl Runner {
         let state = self.next_state(&mut checkpoint, batch.changed_rows, Some(batch.share))?;
         *self.recorder()?.next_state.lock() = Some(state.clone());
         let mut txn = self.session.split_off_transaction();
+        let task = tokio::spawn(async move { txn.commit().await.map(|()| Instant::now()) });
+        // Tokio reserves the newest task for this thread, which is about to run the next batch.
+        tokio::spawn(async {});
         Ok(CommittingBatch {
             batch,
             state,
             checkpoint,
-            task: tokio::spawn(async move { txn.commit().await.map(|()| Instant::now()) }),
+            task,
         })
     }
 
