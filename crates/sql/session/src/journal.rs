@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 
 use crate::summary::recorder::DigestedPlan;
 
-pub use row_images::{decode_image, decoder_of};
+pub use row_images::decode_image;
 pub use saved_session::SavedSession;
 pub use short_images::{ShortImages, ValueDigest};
 

@@ -3,18 +3,19 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ilmenite_catalog::{ColumnInfo, TableRef};
+use ilmenite_catalog::TableRef;
 use ilmenite_codec::Handle;
 use ilmenite_codec::key::{decode_record_handle, decode_table_id};
-use ilmenite_codec::row::{RowDecoder, RowView, RowWriter};
+use ilmenite_codec::row::{RowView, RowWriter};
 use ilmenite_ddl::{ConflictReason, RowChanges};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_expr::EvalContext;
 use ilmenite_session::SessionContext;
-use ilmenite_session::journal::{ShortImages, ValueDigest, decode_image, decoder_of};
+use ilmenite_session::journal::{ShortImages, ValueDigest};
 use ilmenite_store::{Check, KeyChange, Timestamp, Transaction};
 use ilmenite_table::{
-    DuplicateHandling, OldRow, Row, RowChange, RowExtender, RowOutcome, TableCodec, TableWriter, WriteOptions,
+    DuplicateHandling, OldRow, Row, RowChange, RowOutcome, TableCodec, TableWriter, WritableTable,
+    WriteOptions, is_same_value,
 };
 use ilmenite_types::Datum;
 
@@ -55,10 +56,8 @@ impl PlannedRow {
 }
 
 pub(super) struct RowRestorer {
-    writer: TableWriter,
+    table: WritableTable,
     codec: TableCodec,
-    decoder: RowDecoder,
-    virtual_columns: RowExtender,
     retained: RetainedColumns,
     short_images: Option<ShortImages>,
     wait: Duration,
@@ -67,10 +66,8 @@ pub(super) struct RowRestorer {
 impl RowRestorer {
     pub(super) fn new(table: &TableRef, wait: Duration) -> Result<Self> {
         Ok(RowRestorer {
-            writer: TableWriter::new(table.clone())?,
+            table: WritableTable::new(table)?,
             codec: TableCodec::new(table)?,
-            decoder: decoder_of(table)?,
-            virtual_columns: RowExtender::new(table, ColumnInfo::is_virtual)?,
             retained: RetainedColumns::new(table)?,
             short_images: ShortImages::new(table)?,
             wait,
@@ -78,11 +75,11 @@ impl RowRestorer {
     }
 
     pub(super) fn writer(&self) -> &TableWriter {
-        &self.writer
+        &self.table.writer
     }
 
     pub(super) fn table(&self) -> &TableRef {
-        self.writer.table()
+        self.writer().table()
     }
 
     pub(super) fn options<'c>(&self, ctx: &'c SessionContext) -> WriteOptions<'c> {
@@ -106,9 +103,10 @@ impl RowRestorer {
         circumstances: Circumstances,
         eval: &EvalContext,
     ) -> Result<PlannedRow> {
+        let handle = decode_record_handle(&row.key)?.to_owned();
         let before = present
             .as_ref()
-            .map(|stored| self.decode(&row.key, stored))
+            .map(|stored| self.table.decode(handle.as_ref(), stored, None))
             .transpose()?;
         if let Some(present) = &present
             && self.retained.is_overwritten(&row.retained, present)?
@@ -133,7 +131,7 @@ impl RowRestorer {
             }
         }
         Ok(PlannedRow {
-            handle: decode_record_handle(&row.key)?.to_owned(),
+            handle,
             key: row.key,
             present,
             before,
@@ -168,17 +166,6 @@ impl RowRestorer {
         Ok(result)
     }
 
-    fn decode(&self, key: &[u8], stored: &Bytes) -> Result<Vec<Datum>> {
-        if self.virtual_columns.is_empty() {
-            return decode_image(&self.decoder, key, stored);
-        }
-        let extended = self
-            .virtual_columns
-            .clone()
-            .extended(stored, decode_record_handle(key)?)?;
-        decode_image(&self.decoder, key, &extended)
-    }
-
     /// Adds the values of the hidden and the generated columns.
     async fn complete(
         &self,
@@ -188,13 +175,13 @@ impl RowRestorer {
     ) -> Result<()> {
         if let Some(before) = before {
             values.extend_from_slice(&before[values.len()..]);
-            return Ok(self.writer.derive_updated(values, before, eval)?);
+            return Ok(self.writer().derive_updated(values, before, eval)?);
         }
-        self.writer.complete(None, values)?;
-        if self.writer.has_row_defaults() {
-            self.writer.fill_row_defaults(values, eval).await?;
+        self.writer().complete(None, values)?;
+        if self.writer().has_row_defaults() {
+            self.writer().fill_row_defaults(values, eval).await?;
         }
-        Ok(self.writer.derive(values, None, eval)?)
+        Ok(self.writer().derive(values, None, eval)?)
     }
 
     /// Encodes a row with the old states of `changes`, and the other retained values of the stored row `base`.
@@ -221,7 +208,7 @@ impl RowRestorer {
             let Some(mut values) = values.clone() else {
                 return Ok(None);
             };
-            self.writer.complete(None, &mut values)?;
+            self.writer().complete(None, &mut values)?;
             self.encode((row, &values), base, retained).map(Some)
         };
         let mut rows = vec![KeyChange {
@@ -259,7 +246,7 @@ impl RowRestorer {
         let displaced = self.apply(txn, ctx, &rows, true, rejected).await?;
         let removals = displaced.iter().filter(|row| row.present.is_some());
         let removals = Vec::from_iter(removals.map(|row| row.change(true, false)));
-        self.writer.apply(txn, &removals, self.options(ctx)).await?;
+        self.writer().apply(txn, &removals, self.options(ctx)).await?;
         Ok(displaced.iter().map(|row| row.key.clone()).collect())
     }
 
@@ -290,10 +277,15 @@ impl RowRestorer {
         rejected: &mut Vec<(Bytes, ConflictReason)>,
     ) -> Result<Vec<&'r PlannedRow>> {
         let changes = Vec::from_iter(rows.iter().map(|row| row.change(replaces, true)));
-        let (outcomes, mut duplicates) = (
-            self.writer.apply(txn, &changes, self.options(ctx)).await?,
-            Vec::new(),
-        );
+        let updated = match self.updated_columns(rows).filter(|_| replaces) {
+            Some(columns) => self.table.partial_update(&columns)?,
+            None => None,
+        };
+        let options = WriteOptions {
+            updated: updated.as_deref(),
+            ..self.options(ctx)
+        };
+        let (outcomes, mut duplicates) = (self.writer().apply(txn, &changes, options).await?, Vec::new());
         for (row, outcome) in rows.iter().zip(outcomes) {
             match outcome {
                 RowOutcome::Written => self.restore_retained(txn, row, replaces)?,
@@ -303,6 +295,18 @@ impl RowRestorer {
             }
         }
         Ok(duplicates)
+    }
+
+    /// Returns the positions of the columns that change in any of the rows, unless one is inserted or deleted.
+    fn updated_columns(&self, rows: &[&PlannedRow]) -> Option<Vec<usize>> {
+        let mut are_changed = vec![false; self.table().columns.len()];
+        for row in rows {
+            let values = row.before.as_ref()?.iter().zip(row.after.as_ref()?);
+            for (is_changed, (before, after)) in are_changed.iter_mut().zip(values) {
+                *is_changed = *is_changed || !is_same_value(before, after);
+            }
+        }
+        Some((0..are_changed.len()).filter(|at| are_changed[*at]).collect())
     }
 
     /// Gives a written row the values that it had retained, so that the undo of another change stays exact.

@@ -8,7 +8,7 @@ use ilmenite_error::Result;
 use ilmenite_table::{handle_layout, row_column};
 use ilmenite_types::Datum;
 
-pub fn decoder_of(table: &TableInfo) -> Result<RowDecoder> {
+pub(super) fn decoder_of(table: &TableInfo) -> Result<RowDecoder> {
     let columns = table
         .columns
         .iter()
