@@ -54,6 +54,8 @@ pub struct ExprBuilder<'a> {
     folding: OnceCell<EvalContext>,
     /// The collation that the name `latin1_bin` stands for.
     latin1_bin: Collation,
+    /// Whether a definition has mixed a binary string with the UTF-8 bytes of text, which a query would have converted.
+    pub mixes_encodings: bool,
 }
 
 impl<'a> ExprBuilder<'a> {
@@ -67,6 +69,7 @@ impl<'a> ExprBuilder<'a> {
             nodes: 0,
             folding: OnceCell::new(),
             latin1_bin: Collation::LATIN1_BIN,
+            mixes_encodings: false,
         }
     }
 

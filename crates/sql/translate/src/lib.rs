@@ -13,6 +13,7 @@ mod generated_key;
 mod id_sharding;
 mod index;
 mod interval;
+mod mixed_encodings;
 mod partition;
 mod rounding;
 mod row_order;
@@ -246,6 +247,7 @@ pub fn translate(ddl: &Ddl, ctx: &TranslateContext<'_>, warnings: &mut Warnings)
         && let Some(before) = ctx.table(table)
     {
         expression_zones::assign_in_alter(&mut statement, before, ctx.expression_zone, ctx.is_replicating)?;
+        mixed_encodings::check_alter(&statement, before)?;
     }
     Ok(statement)
 }

@@ -13,7 +13,7 @@ use super::ExprBuilder;
 use crate::TextForm;
 use crate::node::{Coercibility, ConstantOrigin, Expr, Op, Purity};
 use crate::options::ExprUse;
-use crate::typing::mixed_strings::encode_parts;
+use crate::typing::mixed_strings::{in_encoding_of, parts_to_convert};
 
 /// The maximum size of an operand or result of constant folding. Larger values are computed at run time,
 /// where evaluation does not hold up other tasks and can be cancelled.
@@ -29,8 +29,14 @@ fn bytes_of(value: &Datum) -> usize {
 
 impl ExprBuilder<'_> {
     pub(super) fn finish(&mut self, mut expr: Expr) -> Result<Expr> {
-        if self.scope.usage() != ExprUse::Definition {
-            encode_parts(&mut expr);
+        for at in parts_to_convert(&expr) {
+            match self.scope.usage() {
+                ExprUse::Definition => self.mixes_encodings = true,
+                _ => {
+                    expr.args[at] =
+                        in_encoding_of(std::mem::replace(&mut expr.args[at], Expr::null()), &expr.ty)
+                }
+            }
         }
         // Fold the implicit casts of constant operands. The exception is a cast to string in a branch of IF,
         // CASE or similar, because numeric context uses the branch's value from before the cast (see

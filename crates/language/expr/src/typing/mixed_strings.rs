@@ -8,41 +8,47 @@ use super::cast::{may_be_invalid_text, to_meet};
 use super::control_flow::is_result;
 use crate::node::{Expr, Op};
 
-/// Converts a string that becomes part of a result of type `result`, if their bytes differ.
-pub fn in_encoding_of(x: Expr, result: &FieldType) -> Expr {
+/// Returns whether a string has other bytes when it becomes part of a result of type `result`.
+fn needs_conversion(x: &Expr, result: &FieldType) -> bool {
     let is_string = |ty| types::eval_type(ty) == EvalType::String && !types::is_null_type(ty);
-    let differs = is_string(&x.ty)
+    is_string(&x.ty)
         && is_string(result)
         && x.ty.collation.is_binary() != result.collation.is_binary()
-        && !(x.ty.charset().is_kept() && result.charset().is_kept());
-    match differs && !(x.may_be_bytes() && may_be_invalid_text(&x, result.charset())) {
+        && !(x.ty.charset().is_kept() && result.charset().is_kept())
+        && !(x.may_be_bytes() && may_be_invalid_text(x, result.charset()))
+}
+
+/// Converts a string that becomes part of a result of type `result`, if their bytes differ.
+pub fn in_encoding_of(x: Expr, result: &FieldType) -> Expr {
+    match needs_conversion(&x, result) {
         true => to_meet(x, result.collation),
         false => x,
     }
 }
 
-/// Applies `in_encoding_of` to the operands that a string result consists of, or is edited by.
-pub(crate) fn encode_parts(expr: &mut Expr) {
-    let count = expr.args.len();
-    for (at, arg) in expr.args.iter_mut().enumerate() {
-        let is_part = match expr.op {
-            Op::Coalesce => true,
-            Op::Case => is_result(at, count),
-            Op::Func(def) => match def.name {
-                "CONCAT" | "CONCAT_WS" | "GREATEST" | "LEAST" | "REPLACE" | "TRIM" | "LTRIM" | "RTRIM" => {
-                    true
-                }
-                "ELT" | "MAKE_SET" => at > 0,
-                "EXPORT_SET" => (1..4).contains(&at),
-                "INSERT" => matches!(at, 0 | 3),
-                "LPAD" | "RPAD" => at != 1,
-                "SUBSTRING_INDEX" => at < 2,
-                _ => false,
-            },
+/// Returns whether a string result consists of the operand at position `at`, or is edited by it.
+fn is_part(expr: &Expr, at: usize) -> bool {
+    match expr.op {
+        Op::Coalesce => true,
+        Op::Case => is_result(at, expr.args.len()),
+        Op::Func(def) => match def.name {
+            "CONCAT" | "CONCAT_WS" | "GREATEST" | "LEAST" | "REPLACE" | "TRIM" | "LTRIM" | "RTRIM" => true,
+            "ELT" | "MAKE_SET" => at > 0,
+            "EXPORT_SET" => (1..4).contains(&at),
+            "INSERT" => matches!(at, 0 | 3),
+            "LPAD" | "RPAD" => at != 1,
+            "SUBSTRING_INDEX" => at < 2,
             _ => false,
-        };
-        if is_part && arg.ty.collation != expr.ty.collation {
-            *arg = in_encoding_of(std::mem::replace(arg, Expr::null()), &expr.ty);
-        }
+        },
+        _ => false,
     }
+}
+
+/// Returns the positions of the operands to which `in_encoding_of` must be applied.
+pub(crate) fn parts_to_convert(expr: &Expr) -> Vec<usize> {
+    let differs = |at: &usize| {
+        let arg = &expr.args[*at];
+        arg.ty.collation != expr.ty.collation && is_part(expr, *at) && needs_conversion(arg, &expr.ty)
+    };
+    (0..expr.args.len()).filter(differs).collect()
 }

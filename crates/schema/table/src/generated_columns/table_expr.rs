@@ -63,6 +63,8 @@ pub struct TableExpr {
     pub array: Option<FieldType>,
     /// The zone in which `expr` must be evaluated, unless it is UTC. The row's TIMESTAMP values are always in UTC.
     pub(crate) zone: Option<TimeZone>,
+    /// See `ExprBuilder::mixes_encodings`.
+    pub mixes_encodings: bool,
 }
 
 /// The maximum length, in characters, of a string element in a multi-valued index.
@@ -227,11 +229,8 @@ impl TableExpr {
         };
         // An older table has keys and values that were computed in the earlier order.
         let is_legacy = !table.ilmenite_byte_order;
-        let mut build = |tree: &Ast| {
-            ExprBuilder::new(&mut scope, &options)
-                .with_legacy_latin1_bin(is_legacy)
-                .build(tree)
-        };
+        let mut builder = ExprBuilder::new(&mut scope, &options).with_legacy_latin1_bin(is_legacy);
+        let mut build = |tree: &Ast| builder.build(tree);
         let (expr, array) = match &tree {
             Ast::Cast(array) if array.array && !matches!(owner, ExprOwner::Check(_)) => {
                 let (document, element) = (&array.operand, &array.target);
@@ -259,6 +258,7 @@ impl TableExpr {
             reads,
             array,
             zone,
+            mixes_encodings: builder.mixes_encodings,
         })
     }
 
