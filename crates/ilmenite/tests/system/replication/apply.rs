@@ -339,6 +339,15 @@ async fn indexes_built_while_the_stream_applies_match_their_table() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn large_transaction_waits_for_the_build_of_a_unique_index() {
+    apply_large_transaction_during_build("UNIQUE").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_transaction_runs_during_the_build_of_another_index() {
+    apply_large_transaction_during_build("").await;
+}
+
+async fn apply_large_transaction_during_build(kind: &str) {
     let mut pair = Pair::start(&["--memory-limit", "256MiB"]).await;
     pair.replicate(&["CREATE TABLE t (id INT PRIMARY KEY, a INT, v MEDIUMTEXT)"])
         .await;
@@ -350,7 +359,7 @@ async fn large_transaction_waits_for_the_build_of_a_unique_index() {
     run(&mut first, "BEGIN; SELECT * FROM t").await;
     run(
         &mut pair.replica,
-        "SET ilmenite_ddl_async = ON; CREATE UNIQUE INDEX slow ON t (a)",
+        &format!("SET ilmenite_ddl_async = ON; CREATE {kind} INDEX slow ON t (a)"),
     )
     .await;
     let server = &pair.replica_server;
@@ -369,7 +378,11 @@ async fn large_transaction_waits_for_the_build_of_a_unique_index() {
         let status = replica_status(&mut server.connect().await).await;
         status["Replica_SQL_Running_State"].starts_with("Waiting for the index build on table test.t")
     };
-    wait_until(120, "the applier waits", is_waiting).await;
+    let has_rows = || async { value(&mut server.connect().await, "SELECT COUNT(*) FROM t").await == "700" };
+    match kind {
+        "UNIQUE" => wait_until(120, "the applier waits", is_waiting).await,
+        _ => wait_until(120, "the rows arrive", has_rows).await,
+    }
     run(&mut reader, "COMMIT").await;
     pair.replicate(&[]).await;
     job::wait_for_all(&mut pair.replica, 60).await;
