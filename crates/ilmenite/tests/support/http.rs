@@ -30,6 +30,18 @@ pub(crate) async fn request_from(
     headers: &[(&str, &str)],
     body: &str,
 ) -> TestHttpResponse {
+    let response = try_request(from, to, line, headers, body).await;
+    response.unwrap_or_else(|error| panic!("{line}: {error}"))
+}
+
+/// Works like `request_from`, for a server that may not answer.
+pub(crate) async fn try_request(
+    from: IpAddr,
+    to: SocketAddr,
+    line: &str,
+    headers: &[(&str, &str)],
+    body: &str,
+) -> std::io::Result<TestHttpResponse> {
     let mut request = format!("{line} HTTP/1.1\r\nConnection: close\r\n");
     if !headers.iter().any(|(name, _)| *name == "Host") {
         request += &format!("Host: {to}\r\n");
@@ -54,14 +66,14 @@ pub(crate) async fn request_from(
         let _ = stream.read_to_end(&mut answer).await;
         Ok::<_, std::io::Error>(String::from_utf8_lossy(&answer).into_owned())
     };
-    let answer = within(60, line, work).await.expect("the status port answers");
+    let answer = within(60, line, work).await?;
     let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
-    TestHttpResponse {
-        status: status.unwrap_or_else(|| panic!("{line}: no answer: {answer:?}")),
+    Ok(TestHttpResponse {
+        status: status.ok_or_else(|| std::io::Error::other(format!("no answer: {answer:?}")))?,
         head: head.to_owned(),
         body: body.to_owned(),
-    }
+    })
 }
 
 pub(crate) async fn request(

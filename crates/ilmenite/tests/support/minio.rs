@@ -34,11 +34,9 @@ impl Minio {
                 .spawn()
                 .unwrap();
         wait_until(120, "MinIO is ready", || async {
-            tokio::net::TcpStream::connect(address).await.is_ok()
-                && http::request(address, "GET /minio/health/cluster", &[], "")
-                    .await
-                    .status
-                    == 200
+            // MinIO can close a connection without an answer while it starts.
+            let health = http::try_request(address.ip(), address, "GET /minio/health/cluster", &[], "").await;
+            health.is_ok_and(|health| health.status == 200)
         })
         .await;
         Minio {
