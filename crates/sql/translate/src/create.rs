@@ -116,8 +116,7 @@ pub fn create_table(
     apply_options(&mut new, create, warnings)?;
     let mut statement = DdlStatement::CreateTable(new);
     assign_in_new_table(&mut statement, ctx.expression_zone);
-    super::mixed_encodings::check_new_table(&mut statement)?;
-    Ok(statement)
+    super::mixed_encodings::checked_new_table(statement)
 }
 
 /// Sets the options that are only displayed, and those that shard the ids.

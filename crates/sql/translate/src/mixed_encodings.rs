@@ -28,20 +28,21 @@ fn refusal(text: &str) -> Error {
     ))
 }
 
-pub(crate) fn check_new_table(statement: &mut DdlStatement) -> Result<()> {
-    let DdlStatement::CreateTable(create) = &*statement else {
-        return Ok(());
-    };
-    let table = create.table.clone();
-    // The expressions of the indexes are not in the table yet.
-    let texts = statement
-        .row_expressions_mut()
-        .into_iter()
-        .map(|(text, _)| &text[..]);
-    let mut mixed = texts
-        .filter(|text| mixes_encodings(&table, text))
-        .chain(mixed_expressions(&table));
-    mixed.next().map_or(Ok(()), |text| Err(refusal(text)))
+/// Returns a CREATE TABLE statement unless it has such an expression.
+pub(crate) fn checked_new_table(mut statement: DdlStatement) -> Result<DdlStatement> {
+    if let DdlStatement::CreateTable(create) = &statement {
+        let table = create.table.clone();
+        // The expressions of the indexes are not in the table yet.
+        let texts = statement
+            .row_expressions_mut()
+            .into_iter()
+            .map(|(text, _)| &text[..]);
+        let mut mixed = texts
+            .filter(|text| mixes_encodings(&table, text))
+            .chain(mixed_expressions(&table));
+        mixed.next().map_or(Ok(()), |text| Err(refusal(text)))?;
+    }
+    Ok(statement)
 }
 
 /// Fails if an ALTER TABLE of `before` adds such an expression, or changes a type so that one arises.
