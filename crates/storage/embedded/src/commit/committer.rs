@@ -127,7 +127,7 @@ struct GroupCommitBatch<'c> {
     sync: bool,
     accepted: Vec<AcceptedRequest>,
     put_off: Vec<QueuedRequest>,
-    /// The keys that the batch writes. They are tracked only if a request in the batch has preconditions.
+    /// The keys that the batch writes. They are tracked only if a request after the first one has preconditions.
     written: Option<HashSet<Bytes, RandomState>>,
 }
 
@@ -164,7 +164,11 @@ impl<'c> GroupCommitBatch<'c> {
             sync: false,
             accepted: Vec::with_capacity(requests.len()),
             put_off: Vec::new(),
-            written: requests.iter().any(has_preconditions).then(HashSet::default),
+            written: requests
+                .iter()
+                .skip(1)
+                .any(has_preconditions)
+                .then(HashSet::default),
         })
     }
 

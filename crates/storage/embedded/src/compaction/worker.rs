@@ -1,6 +1,8 @@
 //! The threads that run compactions. Up to `MAX_MERGING` threads run leveled compaction. One more thread
-//! reclaims disk space, which can take long on a large keyspace and must not delay the others.
+//! reclaims disk space, which can take long on a large keyspace and must not delay the others. Another one spreads
+//! the disk writes of compactions and flushes.
 
+use std::fs::File;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,12 +18,16 @@ use crate::disk_space::{self, WritePurpose};
 use crate::error::map_error;
 use crate::keyspaces::DataSize;
 use crate::options::EmbeddedOptions;
-use ilmenite_fjall_internals::{hidden_api, merges, sst_files};
+use ilmenite_base::disk;
+use ilmenite_fjall_internals::{hidden_api, layout, merges, sst_files};
 use ilmenite_store::{Error, Result};
 
 const MAX_MERGING: usize = 3;
 /// The interval at which idle threads look for work, because fjall does not report its flushes.
 const POLL: Duration = Duration::from_millis(100);
+/// The interval at which unfinished SSTs are written to the disk, and how many of a keyspace's newest SSTs may be unfinished.
+const WRITEBACK_INTERVAL: Duration = Duration::from_millis(20);
+const NEWEST_SSTS: u64 = 4;
 /// The time after which a failed compaction is retried if its keyspace has not changed.
 const RETRY: Duration = Duration::from_secs(30);
 const RETRY_CORRUPT: Duration = Duration::from_secs(3600);
@@ -70,9 +76,10 @@ impl CompactionThreads {
             threads: Vec::new(),
         };
         let merging = (ilmenite_base::cpu::count() - 1).clamp(1, MAX_MERGING);
-        for number in 0..=merging {
+        for number in 0..merging + 2 {
             let (name, round): (&str, fn(&Worker) -> bool) = match number {
                 0 => ("store-reclaim", Worker::reclaim_round),
+                1 => ("store-writeback", Worker::writeback_round),
                 _ => ("store-compact", Worker::leveled_round),
             };
             let worker = worker.clone();
@@ -118,6 +125,28 @@ impl Worker {
 
     fn trees(&self) -> Vec<Arc<Tree>> {
         self.scheduler.trees.read().values().cloned().collect()
+    }
+
+    /// Starts to write the unfinished SSTs of flushes and compactions to the disk. Returns whether there were any.
+    ///
+    /// fjall syncs an SST only when it is complete, and commits would wait for the disk until up to 64 MiB are written.
+    fn writeback_round(&self) -> bool {
+        let mut writing = self.trees();
+        writing
+            .retain(|tree| tree.state.lock().writers > 0 || hidden_api::sealed_memtables(&tree.keyspace) > 0);
+        for Tree { keyspace, .. } in writing.iter().map(Arc::as_ref) {
+            let end = hidden_api::next_sst_id(keyspace);
+            for id in end.saturating_sub(NEWEST_SSTS)..end {
+                // The file may be gone already. Its writer reports any other error.
+                if let Ok(file) = File::open(layout::sst(keyspace.path(), id)) {
+                    disk::start_writing(&file);
+                }
+            }
+        }
+        if !writing.is_empty() {
+            std::thread::sleep(WRITEBACK_INTERVAL);
+        }
+        !writing.is_empty()
     }
 
     /// Runs one step of leveled compaction in each keyspace that has changed. Returns whether there was any.
