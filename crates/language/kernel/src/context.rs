@@ -73,9 +73,10 @@ impl WarningSink {
         })
     }
 
-    fn clear(&self) {
-        self.kept.lock().clear();
+    /// Removes all warnings, and returns the stored ones.
+    pub fn take(&self) -> Vec<Warning> {
         self.total.store(0, Ordering::Relaxed);
+        std::mem::take(&mut self.kept.lock())
     }
 
     /// Returns the total number of warnings raised, including warnings that were not stored.
@@ -425,6 +426,38 @@ impl EvalContext {
         })
     }
 
+    /// Returns a context with its own warnings and row number, in which another task can evaluate the statement's
+    /// expressions that have no effects, no subqueries and no waits.
+    pub fn with_own_warnings(&self) -> Self {
+        let facts = StatementFacts {
+            time_zone: self.statement.time_zone.clone(),
+            ignore: self.ignores().into(),
+            users: self.users.clone(),
+            database: self.database.clone(),
+            last_insert_id: self.last_insert_id.load(Ordering::Relaxed).into(),
+            sets_last_insert_id: false.into(),
+            warnings: Arc::new(WarningSink::new(usize::MAX)),
+            cancel: self.cancel.clone(),
+            memory: self.memory.clone(),
+            variables: self.variables.clone(),
+            locks: self.locks.clone(),
+            sequences: self.sequences.clone(),
+            gtids: self.gtids.clone(),
+            subqueries: OnceLock::new(),
+            functions: OnceLock::new(),
+            row_number: 1.into(),
+            waits: BlockingCalls::default(),
+            random: Mutex::default(),
+            prepared: Default::default(),
+            of_tables: OnceLock::new(),
+            ..*self.statement
+        };
+        EvalContext {
+            statement: Arc::new(facts),
+            ..self.clone()
+        }
+    }
+
     /// Sets the values of a prepared statement's `?` placeholders, in order.
     pub fn with_params(mut self, params: Vec<Datum>) -> Self {
         self.params = params.into();
@@ -506,7 +539,7 @@ impl StatementFacts {
 
     /// Resets the per-attempt state before the statement is retried.
     pub fn start_over(&self) {
-        self.warnings.clear();
+        self.warnings.take();
         self.sets_last_insert_id.store(false, Ordering::Relaxed);
         self.row_number.store(1, Ordering::Relaxed);
         *self.random.lock() = RandomState::default();

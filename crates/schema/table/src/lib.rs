@@ -146,5 +146,6 @@ pub use type_change::{
 };
 pub use unique_key_notes::{all_notes, append_note_prefix, note_owner, note_range, split_note};
 pub use writer::{
-    ChildRowKeys, ChildRowSearch, Orphan, OrphanRowFinder, TableWriter, foreign_key_layout, moving_column,
+    ChildRowKeys, ChildRowSearch, EncodedChanges, EncodingNeeds, Orphan, OrphanRowFinder, TableWriter,
+    foreign_key_layout, moving_column,
 };

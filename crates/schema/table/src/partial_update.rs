@@ -29,28 +29,35 @@ pub struct PartialUpdate {
 }
 
 impl PartialUpdate {
-    /// Decodes the columns that the writer needs, with NULL for the others. Returns `None` if it needs all columns.
+    /// Decodes the columns that the writer needs into `row`, with NULL for the others. Returns `false` instead if it needs
+    /// all columns.
     #[inline]
-    pub(crate) fn decode(&self, handle: HandleRef<'_>, stored: &Bytes) -> Option<Result<Vec<Datum>>> {
-        let (positions, decoder) = self.needed.as_ref()?;
-        let mut row = Vec::with_capacity(self.width);
-        if let Err(error) = decoder.decode(stored, handle, None, &mut row) {
-            return Some(Err(error.into()));
-        }
+    pub(crate) fn decode(&self, handle: HandleRef<'_>, stored: &Bytes, row: &mut Vec<Datum>) -> Result<bool> {
+        let Some((positions, decoder)) = &self.needed else {
+            return Ok(false);
+        };
+        row.clear();
+        row.reserve(self.width);
+        decoder.decode(stored, handle, None, row)?;
         row.resize_with(self.width, || Datum::Null);
         for (at, position) in positions.iter().enumerate().rev() {
             row.swap(at, *position);
         }
-        Some(Ok(row))
+        Ok(true)
     }
 
     /// Returns whether the update changes no unique key and no foreign key, so that no other row can stand in its way.
     pub fn is_independent(&self) -> bool {
-        !self.has_unique_key && !self.foreign_keys.contains(&true)
+        !self.has_unique_key && !self.has_foreign_keys()
+    }
+
+    /// Returns whether the update can affect a foreign key of which the table is the child or the parent.
+    pub fn has_foreign_keys(&self) -> bool {
+        self.foreign_keys.contains(&true)
     }
 
     /// Returns whether any index or foreign key can be affected.
     pub(crate) fn has_keys(&self) -> bool {
-        self.indexes.contains(&true) || self.foreign_keys.contains(&true)
+        self.indexes.contains(&true) || self.has_foreign_keys()
     }
 }

@@ -129,18 +129,19 @@ impl WritableTable {
         Ok(update)
     }
 
-    /// Works like `decode` in UTC, but may leave the columns that `update` does not need NULL.
+    /// Replaces `row` by the result of `decode` in UTC, but may leave the columns that `update` does not need NULL.
     #[inline]
     pub fn decode_for(
         &self,
         update: &PartialUpdate,
         handle: HandleRef<'_>,
         stored: &bytes::Bytes,
-    ) -> Result<Vec<Datum>> {
-        match update.decode(handle, stored) {
-            Some(row) => Ok(row?),
-            None => self.decode(handle, stored, None),
+        row: &mut Vec<Datum>,
+    ) -> Result<()> {
+        if !update.decode(handle, stored, row)? {
+            *row = self.decode(handle, stored, None)?;
         }
+        Ok(())
     }
 
     /// Decodes all columns of a stored row. TIMESTAMP values are converted to `zone`, or stay in UTC if it is

@@ -37,6 +37,7 @@ use crate::retained::{RowDefaults, RowRestorer};
 use crate::row_numbers::NumberColumn;
 use crate::type_change::TypeChangeValidator;
 use batch_encoding::Encoders;
+pub use batch_write::{EncodedChanges, EncodingNeeds};
 pub use child_search::{ChildRowKeys, ChildRowSearch};
 use foreign_key::ForeignKeyLink;
 pub use foreign_key::foreign_key_layout;
@@ -315,16 +316,17 @@ impl TableWriter {
         options: WriteOptions<'_>,
     ) -> Result<Vec<RowOutcome>> {
         let mut outcomes = Vec::with_capacity(changes.len());
-        self.apply_into(txn, changes, options, &mut outcomes).await?;
+        self.apply_into(txn, (changes, None), options, &mut outcomes)
+            .await?;
         Ok(outcomes)
     }
 
     /// Works like `apply`, and fills the empty `outcomes`. If a row is invalid, the rows before it have been
-    /// applied and have their outcomes.
+    /// applied and have their outcomes. `encoded` is the result of `encode_ahead` for the same changes and options.
     pub async fn apply_into(
         &self,
         txn: &mut Transaction,
-        changes: &[RowChange<'_>],
+        (changes, mut encoded): (&[RowChange<'_>], Option<Box<EncodedChanges>>),
         options: WriteOptions<'_>,
         outcomes: &mut Vec<RowOutcome>,
     ) -> Result<()> {
@@ -343,17 +345,28 @@ impl TableWriter {
         let max_rows = self.batch_rows(changes, options);
         let mut rows = max_rows;
         while outcomes.len() < changes.len() && !options.stops_after(outcomes) {
-            let rest = &changes[outcomes.len()..];
-            let mut batch = &rest[..rows.min(rest.len())];
-            if batch.len() > 1 && batch[0].old.is_none() && !self.generated_handle {
-                batch = &batch[..batch.len().min(self.row_size.batch_rows())];
-            }
-            rows = match self.apply_as_batch(txn, batch, options, outcomes).await? {
+            let batch = match encoded {
+                Some(_) => changes,
+                None => self.leading_batch(&changes[outcomes.len()..], rows),
+            };
+            rows = match self
+                .apply_as_batch(txn, (batch, encoded.take()), options, outcomes)
+                .await?
+            {
                 true => max_rows.min(2 * rows),
                 false => batch.len() / 2,
             };
         }
         Ok(())
+    }
+
+    /// Returns the first `rows` of the changes, or fewer if their duplicates could take too much memory.
+    fn leading_batch<'c, 'r>(&self, changes: &'c [RowChange<'r>], rows: usize) -> &'c [RowChange<'r>] {
+        let batch = &changes[..rows.min(changes.len())];
+        match batch.len() > 1 && batch[0].old.is_none() && !self.generated_handle {
+            true => &batch[..batch.len().min(self.row_size.batch_rows())],
+            false => batch,
+        }
     }
 
     /// Returns how many of the changes can be applied as one batch.

@@ -6,6 +6,7 @@ mod backup_submission;
 mod backup_subtasks;
 mod blocking_functions;
 mod cardinalities;
+mod chunked_writes;
 mod coexisting_definitions;
 mod column_attributes;
 mod data_preservation;

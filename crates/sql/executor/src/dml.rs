@@ -12,12 +12,14 @@
 //!
 //! If nothing can observe the tables between two rows, rows wait in a `batch` after step 3, so that step 5
 //! locks and reads their keys together. Otherwise each batch has one row. `visibility` decides which of the
-//! statement's own changes its expressions see.
+//! statement's own changes its expressions see. If no row depends on another, steps 1 to 3 and the encoding run for a
+//! whole `chunk` of rows, on all cores.
 
 mod assignments;
 pub(crate) mod auto_increment;
 pub(crate) mod batch;
 mod cascade;
+mod chunk;
 pub(crate) mod column_values;
 pub(crate) mod context;
 pub(crate) mod delete;

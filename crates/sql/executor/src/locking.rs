@@ -163,6 +163,9 @@ impl<'r> ScanLock<'r> {
 
     /// Locks one key, waiting if the locking clause allows it. Returns `None` if SKIP LOCKED skips the key.
     async fn wait_for_key(&self, key: &Bytes) -> Result<Option<LockedKeys>> {
+        if let Some(read_ahead) = self.statement.read_ahead.get() {
+            Box::pin(read_ahead.write_rows()).await;
+        }
         let wait = match self.on_conflict() {
             LockWait::Wait => self.rt.env.settings.lock_wait_timeout,
             LockWait::Nowait | LockWait::SkipLocked => Duration::ZERO,

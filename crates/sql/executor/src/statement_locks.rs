@@ -7,6 +7,7 @@ use ilmenite_plan::traversal::visit;
 use ilmenite_plan::{InsertSource, Node, NodeKind, PlannedStatement, PlannedStatementKind, TableScan};
 use ilmenite_store::{KeyRange, LockKind, Locker, ReadLog, Timestamp, Transaction, TxnMode};
 use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
 
 /// The locking rules that follow from the kind of statement and the isolation level.
 #[derive(Clone, Copy)]
@@ -109,6 +110,40 @@ pub(crate) struct StatementLocks {
     pub escalation: Mutex<Escalation>,
     /// Whether the statement has requested a range. Only its first request may wait for a gap, which bounds the delay.
     pub has_requested_range: AtomicBool,
+    /// Set once a statement that writes has begun to read ahead.
+    pub read_ahead: OnceLock<ReadAhead>,
+}
+
+/// Delays the lock waits of a statement's scans until it has written the rows that it has read ahead. The statement then
+/// holds the same locks as in InnoDB while it waits, and it does not wait at all if one of those rows fails.
+#[derive(Default)]
+pub(crate) struct ReadAhead {
+    has_unwritten_rows: watch::Sender<bool>,
+    is_blocked: Notify,
+}
+
+impl ReadAhead {
+    pub(crate) fn set_has_unwritten_rows(&self, has_any: bool) {
+        self.has_unwritten_rows.send_replace(has_any);
+    }
+
+    /// Returns when a scan has asked for the rows to be written.
+    pub(crate) async fn blocked(state: Option<&ReadAhead>) {
+        match state {
+            Some(state) => state.is_blocked.notified().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Asks for the rows to be written, and waits for that.
+    pub(crate) async fn write_rows(&self) {
+        let mut has_unwritten_rows = self.has_unwritten_rows.subscribe();
+        while *has_unwritten_rows.borrow_and_update() {
+            self.is_blocked.notify_one();
+            // The sender is in `self`, so this cannot fail.
+            drop(has_unwritten_rows.changed().await);
+        }
+    }
 }
 
 #[derive(Default)]
@@ -137,6 +172,7 @@ impl StatementLocks {
             unlocked_ranges: (rules.is_repeatable && !holds_ranges).then(|| txn.read_log().clone()),
             escalation: Mutex::default(),
             has_requested_range: AtomicBool::new(false),
+            read_ahead: OnceLock::new(),
         })
     }
 }

@@ -22,7 +22,7 @@ pub struct TargetTable {
 }
 
 /// An assignment of the form `column = value`.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct AssignmentPlan {
     /// The index of the assigned table in the statement's list of targets.
     pub target: usize,

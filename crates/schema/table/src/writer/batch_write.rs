@@ -7,6 +7,7 @@ use ilmenite_catalog::TableId;
 use ilmenite_codec::table_range;
 use ilmenite_store::{self as store, KeyRange, LockKind, Timestamp, Transaction, TxnMode};
 
+use super::block_write::SortedBlocks;
 use super::foreign_key::ForeignKeyLookups;
 use super::locking::CurrentKeyValues;
 use super::partition_routing::BatchPartitions;
@@ -27,13 +28,82 @@ pub(super) struct BatchWriter<'b> {
     pub options: WriteOptions<'b>,
 }
 
+/// The encoding of a batch of changes, which another thread may have computed.
+pub struct EncodedChanges {
+    stored: Vec<Option<Bytes>>,
+    partitions: BatchPartitions,
+    encoded: EncodedRowBatch,
+    blocks: Option<SortedBlocks>,
+}
+
+/// The properties of a transaction on which the encoding of its changes depends.
+#[derive(Clone, Copy)]
+pub struct EncodingNeeds {
+    max_row_bytes: Option<usize>,
+    accepts_blocks: bool,
+    wants_old_values: bool,
+}
+
+impl EncodingNeeds {
+    pub fn of(txn: &Transaction) -> Self {
+        EncodingNeeds {
+            max_row_bytes: txn.store().max_row_bytes(),
+            accepts_blocks: txn.accepts_blocks(),
+            wants_old_values: txn.wants_old_values(),
+        }
+    }
+}
+
 impl TableWriter {
+    /// Does the part of `apply_into` that needs no transaction. Returns `None` if the changes cannot be one batch, or
+    /// if one is invalid or lacks its stored row.
+    pub fn encode_ahead(
+        &self,
+        changes: &[RowChange<'_>],
+        options: WriteOptions<'_>,
+        needs: EncodingNeeds,
+    ) -> Option<Box<EncodedChanges>> {
+        let batch = self.leading_batch(changes, self.batch_rows(changes, options));
+        if self.number_column.is_some() || changes.is_empty() || batch.len() < changes.len() {
+            return None;
+        }
+        let stored =
+            |change: &RowChange<'_>| change.old.map_or(Some(None), |old| old.stored.cloned().map(Some));
+        let stored = changes.iter().map(stored).collect::<Option<_>>()?;
+        let encoded = self.encode_changes(changes, stored, options, needs.max_row_bytes);
+        let batch = BatchWriter::new(self, changes, encoded.ok()?, options);
+        Some(Box::new(EncodedChanges {
+            blocks: (needs.accepts_blocks)
+                .then(|| batch.sorted_blocks(needs.wants_old_values))
+                .flatten(),
+            stored: batch.stored,
+            partitions: batch.partitions,
+            encoded: batch.encoded,
+        }))
+    }
+
+    fn encode_changes(
+        &self,
+        changes: &[RowChange<'_>],
+        stored: Vec<Option<Bytes>>,
+        options: WriteOptions<'_>,
+        max_row_bytes: Option<usize>,
+    ) -> Result<EncodedChanges> {
+        let partitions = self.route_rows(changes, options)?;
+        Ok(EncodedChanges {
+            encoded: self.encode(changes, &stored, &partitions, options, max_row_bytes)?,
+            stored,
+            partitions,
+            blocks: None,
+        })
+    }
+
     /// Applies the changes as one batch, and appends their outcomes. Returns `false` and writes nothing if the
     /// batch must be split, because it has several rows, and one is invalid or must wait for a lock.
     pub(super) async fn apply_as_batch(
         &self,
         txn: &mut Transaction,
-        changes: &[RowChange<'_>],
+        (changes, encoded): (&[RowChange<'_>], Option<Box<EncodedChanges>>),
         options: WriteOptions<'_>,
         outcomes: &mut Vec<RowOutcome>,
     ) -> Result<bool> {
@@ -41,34 +111,20 @@ impl TableWriter {
             let (start, end) = table_range(self.table.id);
             txn.keep_private(KeyRange::new(start, end));
         }
-        let stored = self.old_rows(txn, changes, options).await?;
-        let max_row_bytes = txn.store().max_row_bytes();
-        let encode = |partitions| {
-            let encoded = self.encode(changes, &stored, &partitions, options, max_row_bytes)?;
-            Ok((encoded, partitions))
+        let mut encoded = match encoded {
+            Some(encoded) => *encoded,
+            None => {
+                let stored = self.old_rows(txn, changes, options).await?;
+                match self.encode_changes(changes, stored, options, txn.store().max_row_bytes()) {
+                    Err(_) if changes.len() > 1 => return Ok(false),
+                    encoded => encoded?,
+                }
+            }
         };
-        let (encoded, partitions) = match self.route_rows(changes, options).and_then(encode) {
-            Err(_) if changes.len() > 1 => return Ok(false),
-            encoded => encoded?,
-        };
-        let written = encoded
-            .entries()
-            .chunks_exact(self.stride())
-            .filter(|entries| entries[1].present);
-        let largest_row = written
-            .map(|entries| encoded.value(&entries[1]).len())
-            .max()
-            .unwrap_or(0);
-        let mut batch = BatchWriter {
-            writer: self,
-            changes,
-            stored,
-            partitions,
-            encoded,
-            current: CurrentKeyValues::default(),
-            options,
-        };
-        if changes.len() > 1 && Box::pin(batch.write_as_blocks(txn)).await? {
+        let blocks = encoded.blocks.take();
+        let mut batch = BatchWriter::new(self, changes, encoded, options);
+        let largest_row = batch.largest_row();
+        if changes.len() > 1 && Box::pin(batch.write_as_blocks(txn, blocks)).await? {
             self.row_size.observe(changes.len(), largest_row);
             txn.locker().count_written_rows(changes.len() as u64);
             outcomes.resize(outcomes.len() + changes.len(), RowOutcome::Written);
@@ -103,7 +159,33 @@ impl TableWriter {
     }
 }
 
-impl BatchWriter<'_> {
+impl<'b> BatchWriter<'b> {
+    fn new(
+        writer: &'b TableWriter,
+        changes: &'b [RowChange<'b>],
+        encoded: EncodedChanges,
+        options: WriteOptions<'b>,
+    ) -> Self {
+        BatchWriter {
+            writer,
+            changes,
+            stored: encoded.stored,
+            partitions: encoded.partitions,
+            encoded: encoded.encoded,
+            current: CurrentKeyValues::default(),
+            options,
+        }
+    }
+
+    fn largest_row(&self) -> usize {
+        let rows = self.encoded.entries().chunks_exact(self.writer.stride());
+        let written = rows.map(|entries| &entries[1]).filter(|new| new.present);
+        written
+            .map(|new| self.encoded.value(new).len())
+            .max()
+            .unwrap_or(0)
+    }
+
     pub(super) fn row(&self, row: usize, physical_id: TableId) -> RowChangeWriter<'_> {
         let stride = self.writer.stride();
         RowChangeWriter {

@@ -34,14 +34,34 @@ struct PartitionWrites<'b> {
     may_collide: bool,
 }
 
+/// The writes of a batch, as one block for each table and index.
+pub(super) struct SortedBlocks {
+    blocks: Vec<Arc<WriteBlock>>,
+    /// Whether each block's inserts must be checked.
+    may_collide: Vec<bool>,
+    /// The rows as they were before the batch, if the transaction records them.
+    old_records: Vec<WriteBlock>,
+}
+
 fn sorted_block(writes: &[BlockWrite<'_>]) -> Option<WriteBlock> {
     WriteBlock::sorted(partition_prefix_len(writes[0].0)?, writes)
 }
 
 impl BatchWriter<'_> {
-    /// Returns whether it has written all rows. Otherwise it has written none.
-    pub(super) async fn write_as_blocks(&self, txn: &mut Transaction) -> Result<bool> {
-        let Some((blocks, may_collide)) = self.may_use_blocks(txn).then(|| self.blocks()).flatten() else {
+    /// Returns whether it has written all rows. Otherwise it has written none. `sorted` is the result of `sorted_blocks`,
+    /// if that is known.
+    pub(super) async fn write_as_blocks(
+        &self,
+        txn: &mut Transaction,
+        sorted: Option<SortedBlocks>,
+    ) -> Result<bool> {
+        let sorted = || sorted.or_else(|| self.sorted_blocks(txn.wants_old_values()));
+        let Some(SortedBlocks {
+            blocks,
+            may_collide,
+            old_records,
+        }) = txn.accepts_blocks().then(sorted).flatten()
+        else {
             return Ok(false);
         };
         let Some(locked) = txn.try_lock_blocks(blocks) else {
@@ -58,7 +78,7 @@ impl BatchWriter<'_> {
         match checking.await {
             Ok(true) => {
                 if txn.wants_old_values() {
-                    self.old_records()
+                    old_records
                         .into_iter()
                         .for_each(|block| txn.note_old_values(block));
                 }
@@ -71,14 +91,26 @@ impl BatchWriter<'_> {
         }
     }
 
-    fn may_use_blocks(&self, txn: &Transaction) -> bool {
+    pub(super) fn sorted_blocks(&self, with_old_records: bool) -> Option<SortedBlocks> {
+        let (blocks, may_collide) = self.may_use_blocks().then(|| self.blocks())??;
+        Some(SortedBlocks {
+            blocks,
+            may_collide,
+            old_records: if with_old_records {
+                self.old_records()
+            } else {
+                Vec::new()
+            },
+        })
+    }
+
+    fn may_use_blocks(&self) -> bool {
         // The writer itself has locked and read the old rows whose values the caller has not supplied.
         let is_current = |(change, stored): (&RowChange<'_>, &Option<Bytes>)| {
             let is_locked = |old: OldRow<'_>| self.options.has_locked_old_rows || old.stored.is_none();
             change.old.is_none_or(|old| stored.is_some() && is_locked(old))
         };
         self.changes.len() >= MIN_ROWS
-            && txn.accepts_blocks()
             && !self.writer.may_have_backfill
             && self.writer.indexes.iter().all(|index| !index.is_pending_unique)
             && self.changes.iter().zip(&self.stored).all(is_current)

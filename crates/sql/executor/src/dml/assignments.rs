@@ -7,7 +7,7 @@ use ilmenite_catalog::TriggerEvent::Update;
 use ilmenite_catalog::TriggerTiming::{After, Before};
 use ilmenite_codec::Handle;
 use ilmenite_error::{Error, Result};
-use ilmenite_expr::Op;
+use ilmenite_expr::{EvalContext, Op};
 use ilmenite_plan::{AssignmentPlan, EvalRequirements, RowCheck, Slot};
 use ilmenite_table::{
     PartialUpdate, Partitioner, Row as WriteRow, RowChange, RowOutcome, WritableTable, exceeds_column_type,
@@ -16,6 +16,7 @@ use ilmenite_table::{
 use ilmenite_types::Datum;
 
 use super::auto_increment::{advance_counter, id_of};
+use super::chunk::ChunkUpdate;
 use super::column_values::{changed, converted, to_utc};
 use super::context::DmlContext;
 use super::not_null::NotNullRules;
@@ -63,6 +64,36 @@ pub(super) enum Validation {
     Unchanged,
     /// The row must be written with this handle.
     Changed(Handle),
+}
+
+/// Returns whether an assignment leaves its column as it is. `c = c` keeps the stored value, even a zero date that the
+/// current SQL mode would reject.
+pub(super) fn keeps_value(table: &WritableTable, assignment: &AssignmentPlan) -> bool {
+    matches!(assignment.value.op, Op::Column { slot, .. } if Some(slot) == assignment.slot)
+        || table.info().columns[assignment.column].is_generated()
+}
+
+/// Applies the ON UPDATE CURRENT_TIMESTAMP assignments to the columns that no trigger has changed.
+pub(super) fn stamp<'p>(
+    table: &WritableTable,
+    stamps: impl Iterator<Item = &'p AssignmentPlan>,
+    old: &[Datum],
+    new: &mut [Datum],
+    eval: &EvalContext,
+) -> Result<()> {
+    for AssignmentPlan { column, value, .. } in stamps {
+        if is_same_value(&old[*column], &new[*column]) {
+            let now = converted(
+                table,
+                *column,
+                value.eval_exact(&[], eval)?,
+                value.field_type(),
+                eval,
+            )?;
+            new[*column] = to_utc(now, &table.info().columns[*column].field_type, &eval.time_zone)?;
+        }
+    }
+    Ok(())
 }
 
 /// The assignments and CHECK OPTION conditions of one target.
@@ -126,10 +157,23 @@ impl<'p> RowAssigner<'p> {
             && self.partial.as_ref().is_some_and(|it| it.is_independent())
     }
 
+    /// Returns the assignments in the form in which whole chunks evaluate them, if they can.
+    pub(super) fn for_chunks(&self, table: &WritableTable) -> Option<ChunkUpdate> {
+        let partial = self
+            .partial
+            .as_ref()
+            .filter(|_| self.are_plain && !self.reads_whole_rows)?;
+        ChunkUpdate::new(table, self.assignments, partial.clone())
+    }
+
     /// Decodes a row for `compute`. The columns that the update neither reads nor writes may be NULL.
     pub(super) fn decode(&self, target: &Target<'_>, row: &StoredRow) -> Result<Row> {
         match self.partial.as_ref().filter(|_| !self.reads_whole_rows) {
-            Some(partial) => target.table.decode_for(partial, row.handle.as_ref(), &row.stored),
+            Some(partial) => {
+                let mut values = Row::new();
+                (target.table).decode_for(partial, row.handle.as_ref(), &row.stored, &mut values)?;
+                Ok(values)
+            }
             None => target.decode(row),
         }
     }
@@ -151,15 +195,13 @@ impl<'p> RowAssigner<'p> {
         input: &mut [Datum],
     ) -> Result<bool> {
         let eval = target.write.eval;
-        for AssignmentPlan {
-            column, slot, value, ..
-        } in self.own(false)
-        {
-            // `c = c` keeps the stored value, even a zero date that the current SQL mode would reject.
-            let is_itself = matches!(value.op, Op::Column { slot: read, .. } if Some(read) == *slot);
-            if is_itself || target.table.info().columns[*column].is_generated() {
+        for assignment in self.own(false) {
+            if keeps_value(&target.table, assignment) {
                 continue;
             }
+            let AssignmentPlan {
+                column, slot, value, ..
+            } = assignment;
             let warnings = eval.warnings.count();
             let compute = || {
                 converted(
@@ -203,24 +245,15 @@ impl<'p> RowAssigner<'p> {
         cx.check_view(self.checks, self.target, input).await
     }
 
-    /// Sets the ON UPDATE CURRENT_TIMESTAMP columns that no trigger has changed.
     fn stamp(&self, target: &Target<'_>, update: &mut RowUpdate) -> Result<()> {
-        let (table, eval) = (&target.table, target.write.eval);
-        for AssignmentPlan { column, value, .. } in self.own(true) {
-            if is_same_value(&update.old[*column], &update.new[*column]) {
-                let now = converted(
-                    table,
-                    *column,
-                    value.eval_exact(&[], eval)?,
-                    value.field_type(),
-                    eval,
-                )?;
-                update.new[*column] =
-                    to_utc(now, &table.info().columns[*column].field_type, &eval.time_zone)?;
-            }
-        }
         update.is_stamped = true;
-        Ok(())
+        stamp(
+            &target.table,
+            self.own(true),
+            &update.old,
+            &mut update.new,
+            target.write.eval,
+        )
     }
 
     async fn before_triggers(

@@ -183,6 +183,14 @@ pub(crate) fn id_of(table: &WritableTable, row: &[Datum]) -> Option<u64> {
     positive(&row[table.auto_increment?])
 }
 
+/// Returns the row's AUTO_INCREMENT value as a client gets it, which is in two's complement if it is negative.
+pub(super) fn reported_id(table: &WritableTable, row: &[Datum]) -> Option<u64> {
+    match &row[table.auto_increment?] {
+        Datum::Int(negative @ ..0) => Some(*negative as u64),
+        value => positive(value),
+    }
+}
+
 /// Advances the table's AUTO_INCREMENT counter past `id`. Call this for rows that were written, so that a
 /// rejected row's value does not move the counter.
 pub(crate) async fn advance_counter(table: &WritableTable, id: Option<u64>, catalog: &Catalog) -> Result<()> {

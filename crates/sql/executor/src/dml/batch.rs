@@ -18,7 +18,7 @@ use crate::statement::StatementContext;
 pub(crate) const WRITE_ROWS: usize = 1024;
 /// A batch ends at this size, or at 1/`QUOTA_SHARE` of the memory quota if that is less.
 const WRITE_BYTES: u64 = 8 << 20;
-const QUOTA_SHARE: u64 = 16;
+pub(super) const QUOTA_SHARE: u64 = 16;
 /// The step in which memory is reserved, so that a small statement needs no reservation.
 const CHARGED_BYTES: u64 = 32 << 10;
 
@@ -93,6 +93,10 @@ impl<T> WriteBatch<T> {
             mark: (0, 0),
             size: BatchSize::default(),
         }
+    }
+
+    pub(super) fn is_single_row(&self) -> bool {
+        self.is_single_row
     }
 
     /// Adds the current row, and returns whether the batch must be written now.

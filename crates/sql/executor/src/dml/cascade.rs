@@ -20,8 +20,8 @@ use ilmenite_codec::key;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_store::{Timestamp, Transaction};
 use ilmenite_table::{
-    ChildAction, ChildRowSearch, OldRow, RowChange, RowOutcome, WritableTable, WriteOptions, cascade_order,
-    referenced_columns,
+    ChildAction, ChildRowSearch, EncodedChanges, OldRow, PartialUpdate, RowChange, RowOutcome, WritableTable,
+    WriteOptions, cascade_order, referenced_columns,
 };
 use ilmenite_types::Datum;
 
@@ -63,16 +63,21 @@ impl WriteContext<'_> {
         &self,
         table: &WritableTable,
         txn: &mut Transaction,
-        changes: &[RowChange<'_>],
+        (changes, encoded): (&[RowChange<'_>], Option<Box<EncodedChanges>>),
         options: WriteOptions<'_>,
         outcomes: &mut Vec<RowOutcome>,
     ) -> Result<()> {
-        let is_parent = options.foreign_keys && !table.info().foreign_keys.referred_by.is_empty();
+        let is_parent = options.foreign_keys
+            && !table.info().foreign_keys.referred_by.is_empty()
+            && options.updated.is_none_or(PartialUpdate::has_foreign_keys);
         if !is_parent || changes.iter().all(|change| change.old.is_none()) {
-            return Ok(table.writer.apply_into(txn, changes, options, outcomes).await?);
+            return Ok(table
+                .writer
+                .apply_into(txn, (changes, encoded), options, outcomes)
+                .await?);
         }
         if !has_cascades(table.info()) {
-            return Box::pin(self.apply_alone(table, txn, changes, options, outcomes)).await;
+            return Box::pin(self.apply_alone(table, txn, (changes, encoded), options, outcomes)).await;
         }
         let savepoint = self.may_undo_cascades(table).then(|| txn.savepoint());
         let applied = self
@@ -98,14 +103,14 @@ impl WriteContext<'_> {
         &self,
         table: &WritableTable,
         txn: &mut Transaction,
-        changes: &[RowChange<'_>],
+        (changes, encoded): (&[RowChange<'_>], Option<Box<EncodedChanges>>),
         options: WriteOptions<'_>,
         outcomes: &mut Vec<RowOutcome>,
     ) -> Result<()> {
         let mut unconfirmed = Vec::with_capacity(changes.len());
         let applied = table
             .writer
-            .apply_into(txn, changes, options, &mut unconfirmed)
+            .apply_into(txn, (changes, encoded), options, &mut unconfirmed)
             .await;
         for (change, outcome) in changes.iter().zip(unconfirmed) {
             let mut referrals = table.info().foreign_keys.referred_by.iter();
@@ -179,7 +184,9 @@ impl WriteContext<'_> {
             }
             self.env.statement.turn().await?;
             if !has_cascades(table.info()) {
-                return self.apply_alone(table, txn, changes, options, outcomes).await;
+                return self
+                    .apply_alone(table, txn, (changes, None), options, outcomes)
+                    .await;
             }
             if changes.iter().any(|change| change.new.is_some()) {
                 path.updated.push(table.info().id);
@@ -281,7 +288,7 @@ impl WriteContext<'_> {
         for change in changes {
             olds.push(self.old_values(table, txn, change).await?);
         }
-        self.apply_alone(table, txn, changes, options, &mut outcomes)
+        self.apply_alone(table, txn, (changes, None), options, &mut outcomes)
             .await?;
         let order = cascade_order(table.info(), &|child| self.env.pins.pinned(child));
         let mut written = Vec::with_capacity(changes.len());
@@ -334,7 +341,7 @@ impl WriteContext<'_> {
             }
         }
         let mut outcomes = Vec::new();
-        self.apply_alone(table, txn, from_ref(change), options, &mut outcomes)
+        self.apply_alone(table, txn, (from_ref(change), None), options, &mut outcomes)
             .await?;
         outcomes
             .pop()

@@ -8,9 +8,10 @@ use ilmenite_table::{RowChange, RowOutcome};
 
 use super::batch::WriteBatch;
 use super::cascade::has_cascades;
+use super::chunk::{ChunkKind, ChunkReader, ChunkWork, InputRows};
 use super::context::DmlContext;
 use super::input::{Input, InputMode, SeenRows};
-use super::target::{StoredRow, Target};
+use super::target::{StoredRow, StoredRowSlots, Target};
 use super::unfilled_limit::UnfilledLimit;
 use super::visibility::{is_self_joined, may_write_first};
 use crate::attempt::AttemptResult;
@@ -40,7 +41,7 @@ pub(crate) async fn run<'a>(cx: &mut DmlContext<'a>, plan: &'a DeletePlan) -> Re
     for at in (0..plan.targets.len()).filter(|at| *at != first) {
         later.push((at, Target::among(cx, &plan.targets, at)?, RowQueue::new(cx.env())));
     }
-    let env = cx.env();
+    let (env, allows_chunks) = (cx.env(), later.is_empty() && !seen.remembers_rows());
     // A row is deleted once, under whichever alias of its table.
     let mut unseen = |row: &Row, at: usize| -> Result<Option<StoredRow>> {
         Ok(match StoredRow::of_input(row, &plan.targets[at])? {
@@ -48,11 +49,26 @@ pub(crate) async fn run<'a>(cx: &mut DmlContext<'a>, plan: &'a DeletePlan) -> Re
             _ => None,
         })
     };
-    let (mut input, mut rows) = (Input::new(cx, &plan.rows, mode)?, Vec::new());
-    let mut read = 0;
-    while input.next(cx, &mut rows).await? {
+    let (mut input, mut read) = (ChunkReader::new(Input::new(cx, &plan.rows, mode)?, 0), 0);
+    let kind = || ChunkKind::Delete(StoredRowSlots::of(&plan.targets[first]));
+    while let Some(rows) = input
+        .next(cx, |cx| {
+            allows_chunks.then(|| ChunkWork::new(cx, &deleter.target, kind()))?
+        })
+        .await?
+    {
+        let rows = match rows {
+            InputRows::Plain(rows) => rows,
+            InputRows::Chunk(chunk, work) => {
+                let (rows, target) = (chunk.input_rows as u64, &mut deleter.target);
+                deleter.deleted += Box::pin(chunk.write(cx, (target, &work), read, |_| ())).await?;
+                read += rows;
+                cx.end_batch(deleter.deleted).await?;
+                continue;
+            }
+        };
         read += rows.len() as u64;
-        for row in rows.drain(..) {
+        for row in rows {
             if let Some(found) = unseen(&row, first)? {
                 deleter.push(cx, found).await?;
             }
@@ -71,6 +87,7 @@ pub(crate) async fn run<'a>(cx: &mut DmlContext<'a>, plan: &'a DeletePlan) -> Re
             deleter.flush(cx).await?;
         }
     }
+    let mut rows = Vec::new();
     for (_, target, mut queue) in later {
         deleter = Deleter::new(cx, target, deleter.deleted);
         while queue.pop(&mut rows)? {

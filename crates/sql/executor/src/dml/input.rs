@@ -3,11 +3,14 @@
 
 use ahash::AHashSet;
 use bytes::Bytes;
+use futures::stream::BoxStream;
 use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::Result;
 use ilmenite_plan::{Node, NodeKind, SubqueryPlan, TableScan, TargetTable};
 use ilmenite_table::whole_tables;
+use ilmenite_types::Datum;
 
+use super::batch::WRITE_ROWS;
 use super::context::DmlContext;
 use super::selection::SelectedRows;
 use super::visibility::{is_affected, is_filter_with_effect, rereads_table, scans_in, scans_of_target};
@@ -82,6 +85,7 @@ pub(super) struct Input<'a> {
     executor: Box<dyn Executor + 'a>,
     /// The runtime of `InputMode::Committed`, which does not borrow the transaction.
     committed: Option<Runtime<'a>>,
+    pub has_only_literals: bool,
 }
 
 impl<'a> Input<'a> {
@@ -95,6 +99,7 @@ impl<'a> Input<'a> {
                 InputMode::FilteredLate => filtered_late(rows, cx.env())?,
             },
             committed: (mode == InputMode::Committed).then(|| cx.work.reading_committed()),
+            has_only_literals: false,
         })
     }
 
@@ -104,8 +109,18 @@ impl<'a> Input<'a> {
             Some(BatchInput::Selected(items)) => Ok(Input {
                 executor: Box::new(SelectedRows(items)),
                 committed: None,
+                has_only_literals: false,
             }),
             _ => Input::new(cx, rows, mode),
+        }
+    }
+
+    /// Returns rows of `width` literals each.
+    pub(super) fn of_literals(values: &'a [Datum], width: usize) -> Self {
+        Input {
+            executor: Box::new(LiteralRowReader(values.chunks(width.max(1)))),
+            committed: None,
+            has_only_literals: true,
         }
     }
 
@@ -115,6 +130,18 @@ impl<'a> Input<'a> {
             Some(rt) => self.executor.next(rt, out).await,
             None => self.executor.next(&cx.runtime(), out).await,
         }
+    }
+
+    /// Returns the remaining rows as a stream that does not borrow the transaction. The mode must be `Committed`, or
+    /// `Buffered` with the first rows read.
+    pub(super) fn into_stream(self, cx: &DmlContext<'a>) -> BoxStream<'a, Result<Vec<Row>>> {
+        let rt = self.committed.unwrap_or_else(|| cx.work.reading_committed());
+        let next = async |(mut executor, rt): (Box<dyn Executor + 'a>, Runtime<'a>)| {
+            let mut rows = Vec::new();
+            let has_rows = executor.next(&rt, &mut rows).await?;
+            Ok(has_rows.then_some((rows, (executor, rt))))
+        };
+        Box::pin(futures::stream::try_unfold((self.executor, rt), next))
     }
 }
 
@@ -132,6 +159,17 @@ fn buffered<'a>(node: &'a Node, env: &'a StatementEnv<'a>) -> Result<Box<dyn Exe
         input: Some(build(node)?),
         queue: RowQueue::new(env),
     }))
+}
+
+struct LiteralRowReader<'a>(std::slice::Chunks<'a, Datum>);
+
+#[boxed_async]
+impl Executor for LiteralRowReader<'_> {
+    async fn next(&mut self, _: &Runtime<'_>, out: &mut Vec<Row>) -> Result<bool> {
+        out.clear();
+        out.extend(self.0.by_ref().take(WRITE_ROWS).map(<[Datum]>::to_vec));
+        Ok(!out.is_empty())
+    }
 }
 
 /// An operator that reads its whole input before it returns the first row.
@@ -197,6 +235,11 @@ impl SeenRows {
 
     pub(super) fn may_repeat(&self) -> bool {
         self.may_repeat
+    }
+
+    /// Returns whether `is_new` has anything to do.
+    pub(super) fn remembers_rows(&self) -> bool {
+        self.keys.is_some()
     }
 
     pub(super) fn len(&self) -> u64 {

@@ -16,8 +16,9 @@ use ilmenite_plan::RowCheck;
 use ilmenite_table::{Row as WriteRow, RowChange, RowId, RowOutcome};
 use ilmenite_types::Datum;
 
-use super::auto_increment::{ReservedIds, id_of, is_no_id, set_id};
+use super::auto_increment::{ReservedIds, id_of, is_no_id, reported_id, set_id};
 use super::batch::{BatchedRow, WriteBatch};
+use super::chunk::{Chunk, ChunkWork};
 use super::context::DmlContext;
 use super::duplicates::DuplicateUpdate;
 use super::not_null::NotNullRules;
@@ -183,6 +184,35 @@ impl<'a> Inserter<'a> {
             batch.finish();
         }
         computed?;
+        cx.end_batch(self.summary.records).await
+    }
+
+    /// Returns whether each row must be written before the next one is computed.
+    pub(super) fn is_observed(&self) -> bool {
+        self.batch.is_single_row()
+    }
+
+    /// Writes the waiting rows, and then a chunk that follows `earlier_rows` rows.
+    pub(super) async fn write_chunk(
+        &mut self,
+        cx: &mut DmlContext<'_>,
+        (chunk, work): (Chunk, &ChunkWork),
+        earlier_rows: u64,
+    ) -> Result<()> {
+        self.flush(cx, Ok(())).await?;
+        let (
+            table,
+            Inserter {
+                ids, summary, target, ..
+            },
+        ) = (self.target.table.clone(), &mut *self);
+        let on_written = |values: &[Datum]| {
+            ids.consume(id_of(&table, values), false);
+            (summary.last_id, summary.wrote) = (reported_id(&table, values), true);
+            (summary.records, summary.affected) = (summary.records + 1, summary.affected + 1);
+        };
+        let written = chunk.write(cx, (target, work), earlier_rows, on_written).await;
+        written.and(self.ids.publish(&table).await)?;
         cx.end_batch(self.summary.records).await
     }
 
@@ -446,11 +476,7 @@ impl<'a> Inserter<'a> {
     ) -> Result<()> {
         let is_generated = row.wanted_ids.is_some();
         self.summary.records += 1;
-        // A negative value is reported in two's complement.
-        self.summary.last_id = match self.target.table.auto_increment.map(|at| &row.values[at]) {
-            Some(Datum::Int(negative @ ..0)) => Some(*negative as u64),
-            _ => row.id,
-        };
+        self.summary.last_id = reported_id(&self.target.table, &row.values);
         if !matches!(outcome, RowOutcome::Written) {
             if is_generated {
                 // A skipped row of a batch may have been tried with a later value.

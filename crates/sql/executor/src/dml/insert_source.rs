@@ -5,9 +5,10 @@ use std::sync::atomic::Ordering;
 use ilmenite_error::Result;
 use ilmenite_expr::{EvalContext, Expr};
 use ilmenite_plan::{EvalRequirements, InsertPlan, InsertSource, LiteralRows, QueryPlan};
-use ilmenite_types::{Datum, FieldType, TypeCode};
+use ilmenite_types::{Datum, FieldType};
 
 use super::auto_increment::count_missing_ids;
+use super::chunk::{ChunkInsert, ChunkKind, ChunkReader, ChunkWork, InputRows, SourceTypes};
 use super::column_values::{constant_default, converted, default_value, omitted_value, waits};
 use super::context::DmlContext;
 use super::duplicates::DuplicateUpdate;
@@ -63,8 +64,11 @@ pub(crate) async fn run<'a>(cx: &mut DmlContext<'a>, plan: &'a InsertPlan) -> Re
     match &plan.source {
         InsertSource::Values(rows, literals) => {
             builder.inserter.expect_ids(count.unwrap_or(0) as u64);
-            let computed = builder.push_values(cx, rows, literals.as_deref()).await;
-            builder.inserter.flush(cx, computed).await?;
+            let computed = builder.push_values(cx, rows).await;
+            match literals.as_deref().filter(|_| computed.is_ok()) {
+                Some(literals) => Box::pin(builder.insert_literals(cx, literals)).await?,
+                None => builder.inserter.flush(cx, computed).await?,
+            }
         }
         InsertSource::Query(query) => Box::pin(builder.insert_query(cx, query)).await?,
     }
@@ -82,12 +86,7 @@ struct RowBuilder<'a> {
 }
 
 impl<'a> RowBuilder<'a> {
-    async fn push_values(
-        &mut self,
-        cx: &mut DmlContext<'_>,
-        rows: &[Vec<Option<Expr>>],
-        literals: Option<&LiteralRows>,
-    ) -> Result<()> {
+    async fn push_values(&mut self, cx: &mut DmlContext<'_>, rows: &[Vec<Option<Expr>>]) -> Result<()> {
         let (plan, eval) = (self.plan, self.eval);
         for exprs in rows {
             let mut row = self.begin_row(cx).await?;
@@ -105,23 +104,13 @@ impl<'a> RowBuilder<'a> {
             }
             self.end_row(cx, row, Row::new()).await?;
         }
-        let Some(LiteralRows { values, text_types }) = literals else {
-            return Ok(());
-        };
-        let number_type = FieldType::new(TypeCode::LongLong);
-        for values in values.chunks(plan.columns.len().max(1)) {
-            let mut row = self.begin_row(cx).await?;
-            for ((&column, value), text_type) in plan.columns.iter().zip(values).zip(text_types) {
-                let ty = if matches!(value, Datum::Bytes(_)) {
-                    text_type
-                } else {
-                    &number_type
-                };
-                row[column] = self.value(column, value.clone(), ty)?;
-            }
-            self.end_row(cx, row, Row::new()).await?;
-        }
         Ok(())
+    }
+
+    async fn insert_literals(&mut self, cx: &mut DmlContext<'a>, literals: &'a LiteralRows) -> Result<()> {
+        let input = Input::of_literals(&literals.values, self.plan.columns.len());
+        self.insert_rows(cx, input, &SourceTypes::of_literals(literals.text_types.clone()))
+            .await
     }
 
     /// Gives the listed columns their defaults, if an expression may read one before it is assigned.
@@ -156,19 +145,43 @@ impl<'a> RowBuilder<'a> {
         } else {
             InputMode::Interleaved
         };
+        let input = Input::of_insert(cx, &query.root, mode)?;
+        let types = query.columns.iter().map(|column| column.field_type.clone());
+        self.insert_rows(cx, input, &SourceTypes::of_query(types.collect()))
+            .await
+    }
+
+    async fn insert_rows(
+        &mut self,
+        cx: &mut DmlContext<'a>,
+        input: Input<'a>,
+        types: &SourceTypes,
+    ) -> Result<()> {
+        let (plan, mut input) = (self.plan, ChunkReader::new(input, self.rows as u64));
         let id_column = self.inserter.target.table.auto_increment;
         let id_position = plan.columns.iter().position(|column| Some(*column) == id_column);
-        let (mut input, mut rows) = (Input::of_insert(cx, &query.root, mode)?, Vec::new());
-        while input.next(cx, &mut rows).await? {
-            cx.env().statement.detach_retained(&mut rows);
-            self.inserter
-                .expect_ids(count_missing_ids(rows.iter(), id_position, self.eval));
+        while let Some(rows) = input.next(cx, |cx| self.chunk_work(cx, types)).await? {
+            let mut rows = match rows {
+                InputRows::Plain(rows) => rows,
+                InputRows::Chunk(chunk, work) => {
+                    let earlier_rows = self.rows as u64;
+                    self.rows += chunk.input_rows;
+                    Box::pin(self.inserter.write_chunk(cx, (*chunk, &work), earlier_rows)).await?;
+                    continue;
+                }
+            };
+            if let InsertSource::Query(_) = plan.source {
+                cx.env().statement.detach_retained(&mut rows);
+                self.inserter
+                    .expect_ids(count_missing_ids(rows.iter(), id_position, self.eval));
+            }
             let computed = async {
-                for mut values in rows.drain(..) {
+                for mut values in rows {
                     let extra = values.split_off(plan.columns.len());
                     let mut row = self.begin_row(cx).await?;
-                    for ((&column, value), source) in plan.columns.iter().zip(values).zip(&*query.columns) {
-                        row[column] = self.value(column, value, &source.field_type)?;
+                    for (at, (&column, value)) in plan.columns.iter().zip(values).enumerate() {
+                        let from = types.of(at, &value);
+                        row[column] = self.value(column, value, from)?;
                     }
                     self.end_row(cx, row, extra).await?;
                 }
@@ -177,7 +190,14 @@ impl<'a> RowBuilder<'a> {
             .await;
             self.inserter.flush(cx, computed).await?;
         }
-        Ok(())
+        self.inserter.flush(cx, Ok(())).await
+    }
+
+    fn chunk_work(&self, cx: &mut DmlContext<'_>, types: &SourceTypes) -> Option<ChunkWork> {
+        let target = &self.inserter.target;
+        let insert =
+            ChunkInsert::new(self.plan, &target.table, types).filter(|_| !self.inserter.is_observed())?;
+        ChunkWork::new(cx, target, ChunkKind::Insert(insert))
     }
 
     /// Returns a row with the defaults of the columns that the statement does not list.

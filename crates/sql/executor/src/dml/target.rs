@@ -9,9 +9,11 @@ use ilmenite_catalog::{TableId, TriggerEvent, TriggerTiming};
 use ilmenite_codec::Handle;
 use ilmenite_codec::key::{self, TableKey};
 use ilmenite_error::{Error, Result};
-use ilmenite_plan::{ResolvedTable, TargetTable};
+use ilmenite_plan::{ResolvedTable, Slot, TargetTable};
 use ilmenite_store::TxnMode;
-use ilmenite_table::{OldRow, PartialUpdate, RowChange, RowOutcome, WritableTable, WriteOptions};
+use ilmenite_table::{
+    EncodedChanges, OldRow, PartialUpdate, RowChange, RowOutcome, WritableTable, WriteOptions,
+};
 use ilmenite_types::{Datum, TimeKind};
 use jiff::tz::TimeZone;
 
@@ -34,10 +36,7 @@ pub(super) struct StoredRow {
 impl StoredRow {
     /// Extracts a target's row from an input row. Returns `None` if an outer join found no match.
     pub(super) fn of_input(input: &[Datum], target: &TargetTable) -> Result<Option<Self>> {
-        match (&input[target.key_slot], &input[target.raw_slot]) {
-            (Datum::Bytes(key), Datum::Bytes(stored)) => Self::new(key.clone(), stored.clone()).map(Some),
-            _ => Ok(None),
-        }
+        StoredRowSlots::of(target).read(input)
     }
 
     pub(super) fn new(key: Bytes, stored: Bytes) -> Result<Self> {
@@ -78,6 +77,32 @@ impl StoredRow {
 
     pub(super) fn memory_bytes(&self) -> u64 {
         (size_of::<Self>() + self.key.len() + self.stored.len()) as u64
+    }
+}
+
+/// The slots of an input row that hold the record key and the stored value of the row to change.
+#[derive(Clone, Copy)]
+pub(super) struct StoredRowSlots {
+    pub key: Slot,
+    value: Slot,
+}
+
+impl StoredRowSlots {
+    pub(super) fn of(target: &TargetTable) -> Self {
+        StoredRowSlots {
+            key: target.key_slot,
+            value: target.raw_slot,
+        }
+    }
+
+    /// Returns `None` if an outer join has found no row.
+    pub(super) fn read(self, input: &[Datum]) -> Result<Option<StoredRow>> {
+        match (&input[self.key], &input[self.value]) {
+            (Datum::Bytes(key), Datum::Bytes(stored)) => {
+                StoredRow::new(key.clone(), stored.clone()).map(Some)
+            }
+            _ => Ok(None),
+        }
     }
 }
 
@@ -288,6 +313,16 @@ impl<'a> Target<'a> {
         changes: &[RowChange<'_>],
         options: WriteOptions<'_>,
     ) -> Result<WriteOutcomes> {
+        self.apply_encoded(cx, (changes, None), options).await
+    }
+
+    /// Works like `apply`, with the result of `TableWriter::encode_ahead`.
+    pub(super) async fn apply_encoded(
+        &mut self,
+        cx: &mut DmlContext<'_>,
+        (changes, mut encoded): (&[RowChange<'_>], Option<Box<EncodedChanges>>),
+        options: WriteOptions<'_>,
+    ) -> Result<WriteOutcomes> {
         // A handler keeps the rows before a failed one, so the failed row must be rolled back separately.
         let (is_atomic, mut txn) = (cx.runs_programs(), cx.txn.lock()?);
         let savepoint = (is_atomic || self.retries_writes).then(|| txn.savepoint());
@@ -299,7 +334,13 @@ impl<'a> Target<'a> {
             }
             let error = self
                 .write
-                .apply(&self.table, &mut txn, changes, options, &mut outcomes)
+                .apply(
+                    &self.table,
+                    &mut txn,
+                    (changes, encoded.take()),
+                    options,
+                    &mut outcomes,
+                )
                 .await
                 .err();
             let mut repeats = false;

@@ -13,9 +13,10 @@ use ilmenite_types::Datum;
 
 use super::assignments::{RowAssigner, RowUpdate, Validation};
 use super::batch::WriteBatch;
+use super::chunk::{Chunk, ChunkKind, ChunkReader, ChunkWork, InputRows};
 use super::context::DmlContext;
 use super::input::{Input, InputMode, SeenRows};
-use super::target::{StoredRow, Target};
+use super::target::{StoredRow, StoredRowSlots, Target};
 use super::unfilled_limit::UnfilledLimit;
 use super::visibility::{is_self_joined, may_write_first, moves_rows, rereads_table, scans_of_target};
 use crate::attempt::AttemptResult;
@@ -34,10 +35,23 @@ pub(crate) async fn run<'a>(cx: &mut DmlContext<'a>, plan: &'a UpdatePlan) -> Re
     for at in 0..plan.targets.len() {
         updaters.push(Updater::new(cx, plan, at, immediate == Some(at))?);
     }
-    let (mut input, mut rows, mut number) = (Input::new(cx, &plan.rows, mode)?, Vec::new(), 0);
-    while input.next(cx, &mut rows).await? {
+    let (mut input, mut number) = (ChunkReader::new(Input::new(cx, &plan.rows, mode)?, 0), 0);
+    let allows_chunks = plan.targets.len() == 1 && immediate.is_some() && !seen.remembers_rows();
+    while let Some(rows) = input
+        .next(cx, |cx| {
+            allows_chunks.then(|| updaters[0].chunk_work(cx, plan))?
+        })
+        .await?
+    {
+        let rows = match rows {
+            InputRows::Plain(rows) => rows,
+            InputRows::Chunk(chunk, work) => {
+                number += Box::pin(updaters[0].write_chunk(cx, (*chunk, &work), number)).await?;
+                continue;
+            }
+        };
         let computed = async {
-            for mut row in rows.drain(..) {
+            for mut row in rows {
                 number += 1;
                 cx.env().statement.turn_at(number).await?;
                 for (at, updater) in updaters.iter_mut().enumerate() {
@@ -207,6 +221,30 @@ impl<'a> Updater<'a> {
         };
         update.new.push(Datum::UInt(self.target.write.eval.row_number()));
         queue.push(update.found.appended_to(update.new))
+    }
+
+    fn chunk_work(&self, cx: &mut DmlContext<'_>, plan: &UpdatePlan) -> Option<ChunkWork> {
+        let update = self.assigner.for_chunks(&self.target.table)?;
+        ChunkWork::new(
+            cx,
+            &self.target,
+            ChunkKind::Update(StoredRowSlots::of(&plan.targets[0]), update),
+        )
+    }
+
+    /// Returns the number of the chunk's input rows.
+    async fn write_chunk(
+        &mut self,
+        cx: &mut DmlContext<'_>,
+        (chunk, work): (Chunk, &ChunkWork),
+        earlier_rows: usize,
+    ) -> Result<usize> {
+        let rows = chunk.input_rows;
+        self.matched += rows as u64;
+        self.changed += chunk
+            .write(cx, (&mut self.target, work), earlier_rows as u64, |_| ())
+            .await?;
+        cx.end_batch(self.matched).await.map(|()| rows)
     }
 
     /// Updates further rows in place of the skipped ones.
