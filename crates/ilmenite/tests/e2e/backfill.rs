@@ -100,6 +100,37 @@ async fn batches_equal_one_statement_and_are_undone_on_a_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn limit_counts_the_rows_that_a_batch_reads() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(
+        conn,
+        "CREATE TABLE t (id INT PRIMARY KEY, n INT) PARTITION BY HASH (id) PARTITIONS 2",
+    )
+    .await;
+    run(conn, &fill("t", 400, "0")).await;
+    let points = Vec::from_iter((1..=100).map(|id| (3 * id).to_string())).join(", ");
+    for (condition, batches) in [
+        ("id % 100 = 0".to_owned(), 40..=40),
+        ("id <= 50 OR id > 350".to_owned(), 10..=12),
+        (format!("id IN ({points})"), 10..=20),
+    ] {
+        run(conn, "UPDATE t SET n = 0").await;
+        let result = rows(
+            conn,
+            &format!("BATCH LIMIT 10 UPDATE t SET n = n + 1 WHERE {condition}"),
+        )
+        .await;
+        assert!(
+            batches.contains(&result[0][0].parse().unwrap()),
+            "{condition}: {result:?}"
+        );
+        let wrong = format!("SELECT COUNT(*) FROM t WHERE n <> ({condition})");
+        assert_eq!(number(conn, &wrong).await, 0, "{condition}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn statement_that_depends_on_its_batches_is_refused() {
     let server = Server::start().await;
     let conn = &mut server.connect().await;

@@ -23,8 +23,79 @@ pub enum BatchInput {
     Selection(mpsc::Sender<Vec<SelectedItem>>),
     /// The statement processes only these items of its selection, which are sorted.
     Selected(Vec<SelectedItem>),
-    /// The statement changes only the rows in this range.
-    Range(KeyRange),
+    Range(BatchRange),
+}
+
+/// Limits a statement to the first rows of a key range. Its scan finds the end of the batch, so that no row is read twice.
+pub struct BatchRange {
+    keys: KeyRange,
+    max_rows: usize,
+    scanned: Mutex<ScannedRows>,
+}
+
+/// The rows that a batch has read.
+#[derive(Clone)]
+pub struct ScannedRows {
+    pub count: usize,
+    pub bytes: usize,
+    /// The key at which the next batch starts.
+    pub end: Bytes,
+}
+
+impl ScannedRows {
+    fn none_until(end: Bytes) -> Self {
+        ScannedRows {
+            count: 0,
+            bytes: 0,
+            end,
+        }
+    }
+}
+
+impl BatchRange {
+    pub fn new(keys: KeyRange, max_rows: usize) -> Self {
+        BatchRange {
+            scanned: Mutex::new(ScannedRows::none_until(keys.end.clone())),
+            keys,
+            max_rows,
+        }
+    }
+
+    pub fn scanned(&self) -> ScannedRows {
+        self.scanned.lock().clone()
+    }
+
+    pub(crate) fn remaining_rows(&self) -> usize {
+        self.max_rows.saturating_sub(self.scanned.lock().count)
+    }
+
+    /// Counts the rows of a step by their sizes. The scan would continue at `next`. Returns whether they end the batch.
+    pub(crate) fn add(&self, sizes: impl ExactSizeIterator<Item = usize>, next: &Bytes) -> bool {
+        let mut scanned = self.scanned.lock();
+        scanned.count += sizes.len();
+        scanned.bytes += sizes.sum::<usize>();
+        let is_full = scanned.count >= self.max_rows;
+        if is_full {
+            scanned.end = next.clone();
+        }
+        is_full
+    }
+
+    /// Restricts the ranges of a scan that is about to begin.
+    fn restrict(&self, ranges: &mut Vec<BytesRange>) {
+        let batch = &self.keys;
+        ranges.retain(|range| range.start < batch.end && (range.end.is_empty() || batch.start < range.end));
+        for range in ranges.iter_mut().filter(|range| !range.point) {
+            range.start = (&batch.start[..]).max(&range.start).to_vec();
+            if range.end.is_empty() || batch.end < range.end {
+                range.end = batch.end.to_vec();
+            }
+        }
+        // Lookups of single keys take no steps, so their number is limited here.
+        let end = ranges.get(self.max_rows).map(|next| next.start.clone().into());
+        *self.scanned.lock() = ScannedRows::none_until(end.unwrap_or_else(|| batch.end.clone()));
+        ranges.truncate(self.max_rows);
+    }
 }
 
 pub struct BackfillBatch {
@@ -54,11 +125,27 @@ impl SharedResults {
 }
 
 impl BackfillBatch {
+    pub fn new(input: BatchInput, snapshot: Option<Timestamp>) -> Arc<Self> {
+        let shared = Mutex::default();
+        Arc::new(BackfillBatch {
+            input,
+            snapshot,
+            shared,
+        })
+    }
+
     pub fn contains(&self, key: &[u8]) -> bool {
         match &self.input {
             BatchInput::Selection(_) => true,
             BatchInput::Selected(items) => items.binary_search_by(|(own, _)| own[..].cmp(key)).is_ok(),
-            BatchInput::Range(range) => range.contains(key),
+            BatchInput::Range(range) => range.keys.contains(key),
+        }
+    }
+
+    pub(crate) fn range(&self) -> Option<&BatchRange> {
+        match &self.input {
+            BatchInput::Range(range) => Some(range),
+            _ => None,
         }
     }
 
@@ -79,17 +166,7 @@ impl BackfillBatch {
                 };
                 *ranges = items.iter().map(point).collect();
             }
-            BatchInput::Range(batch) => {
-                ranges.retain(|range| {
-                    range.start < batch.end && (range.end.is_empty() || batch.start < range.end)
-                });
-                for range in ranges.iter_mut().filter(|range| !range.point) {
-                    range.start = (&batch.start[..]).max(&range.start).to_vec();
-                    if range.end.is_empty() || batch.end < range.end {
-                        range.end = batch.end.to_vec();
-                    }
-                }
-            }
+            BatchInput::Range(range) => range.restrict(ranges),
         }
     }
 }

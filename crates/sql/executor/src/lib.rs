@@ -66,7 +66,7 @@ mod window;
 mod window_partition;
 
 pub use attempt::{AttemptResult, CurrentReadOptions, attempt};
-pub use backfill::{BackfillBatch, BatchInput, SelectedItem, SharedResults};
+pub use backfill::{BackfillBatch, BatchInput, BatchRange, ScannedRows, SelectedItem, SharedResults};
 pub use dml::auto_increment::RowNumbering;
 pub use dml::summary::InsertSummary;
 pub use dml::visibility::{insert_fires_triggers, scans_of, shares_transaction};

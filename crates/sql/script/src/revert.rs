@@ -83,13 +83,23 @@ impl Exclusions {
     }
 }
 
-/// Runs `pass`, and returns the new head and the size of the restored rows. `wait` limits each wait for a row lock.
+/// The outcome of a revert whose transaction is ready to commit.
+pub(crate) struct Reverted {
+    pub head: JournalHead,
+    /// The size of the restored rows.
+    pub bytes: usize,
+    /// Whether the next revert can run during the commit, because it reads the changed data only with locks.
+    pub may_overlap: bool,
+}
+
+/// Runs `pass` in a new transaction, which the caller must commit. `wait` limits each wait for a row lock. `committing` is
+/// the head of an earlier revert that has not committed yet.
 pub(crate) async fn revert(
     ctx: &mut SessionContext,
     journal: &Journal,
     pass: Pass,
-    wait: Duration,
-) -> Result<(JournalHead, usize)> {
+    (wait, committing): (Duration, Option<&JournalHead>),
+) -> Result<Reverted> {
     ctx.check_writable()?;
     let mut excluded = Exclusions::default();
     for attempts in 1..=MAX_ATTEMPTS + 1 {
@@ -99,7 +109,10 @@ pub(crate) async fn revert(
             let mut work = ctx.txn.statement(&ctx.vars, Access::Write).await?;
             let mut attempt = Attempt {
                 eval: eval_context(ctx, true, &[]),
-                write: journal.open().await?,
+                write: match committing {
+                    Some(head) => journal.open_after(head)?,
+                    None => journal.open().await?,
+                },
                 ctx,
                 journal,
                 pass,
@@ -109,18 +122,23 @@ pub(crate) async fn revert(
                 projections: BTreeMap::new(),
                 has_conflicts: false,
                 moving: BTreeMap::new(),
+                has_references: false,
                 bytes: 0,
             };
             let txn = work.transaction()?;
             let is_valid = attempt.ctx.statement.until_stopped(attempt.run(txn)).await?;
-            let Attempt { write, bytes, .. } = attempt;
-            Ok(is_valid
-                .then(|| write.finish(txn))
-                .transpose()?
-                .map(|head| (head, bytes)))
+            if !is_valid {
+                return Ok(None);
+            }
+            let head = attempt.write.finish(txn)?;
+            Ok(Some(Reverted {
+                may_overlap: head.conflicts == 0 && attempt.moving.is_empty() && !attempt.has_references,
+                head,
+                bytes: attempt.bytes,
+            }))
         };
         match reverting.await {
-            Ok(Some(done)) => return ctx.txn.commit().await.map(|()| done),
+            Ok(Some(reverted)) => return Ok(reverted),
             Ok(None) => ctx.txn.rollback().await?,
             Err(error) => return ctx.txn.rollback().await.and(Err(error)),
         }
@@ -146,6 +164,8 @@ struct Attempt<'a> {
     has_conflicts: bool,
     /// The tables whose rows the reverted transaction has moved, each with that transaction's start.
     moving: BTreeMap<TableId, Timestamp>,
+    /// Whether a row has changed a foreign key or a referenced key.
+    has_references: bool,
     bytes: usize,
 }
 
@@ -177,6 +197,7 @@ impl Attempt<'_> {
             self.reinsert(txn, &page, &keys, &mut rejected).await?;
             txn.stage_large().await?;
         }
+        self.has_references = !with_references.is_empty();
         // A row that is missing from its table would make its relatives fail too.
         if rejected.is_empty() {
             for page in &with_references {

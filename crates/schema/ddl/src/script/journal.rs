@@ -208,13 +208,26 @@ impl Journal {
                 id: job,
                 reason: "its undo window has ended".into(),
             })?;
-        Ok(JournalWrite {
-            job,
-            stored: stored.unchanged(),
-            head: stored.value,
+        Ok(self.write_after(stored.unchanged(), stored.value))
+    }
+
+    fn write_after(&self, stored: Precondition, head: JournalHead) -> JournalWrite {
+        JournalWrite {
+            job: self.run.journal,
+            stored,
+            head,
             has_rows: false,
             appended: Vec::new(),
-        })
+        }
+    }
+
+    /// Begins a change that can commit only after the one that has produced `head`.
+    pub fn open_after(&self, head: &JournalHead) -> Result<JournalWrite> {
+        let stored = Precondition {
+            key: prefixed_key(HEAD_PREFIX, self.run.journal),
+            value: Some(encode(head)?),
+        };
+        Ok(self.write_after(stored, head.clone()))
     }
 
     /// Makes this run the journal's only writer when `txn` commits.

@@ -80,6 +80,8 @@ pub(crate) struct LockingCursor {
     exact_preview: Option<Option<u64>>,
     /// The most entries in the next step. It shrinks after a conflict, because more are likely to follow.
     max_step: usize,
+    /// The number of further entries that the caller accepts, whether or not they pass the filter.
+    pub max_entries: usize,
     /// Limits a step whose index entries are locked with their rows.
     fetch_size: FetchSize,
     is_preview_complete: bool,
@@ -100,6 +102,7 @@ impl LockingCursor {
             preview_ts: Timestamp::ZERO,
             exact_preview: None,
             max_step: BATCH_ROWS,
+            max_entries: usize::MAX,
             fetch_size: FetchSize::default(),
             is_preview_complete: false,
             awaited: Vec::new(),
@@ -144,6 +147,11 @@ impl LockingCursor {
         })
     }
 
+    /// Returns the key at which a forward scan continues.
+    pub(crate) fn position(&self) -> &Bytes {
+        &self.rest.start
+    }
+
     fn precedes(&self, a: &Bytes, b: &Bytes) -> bool {
         if self.reverse { a > b } else { a < b }
     }
@@ -184,6 +192,7 @@ impl LockingCursor {
             let spare = if lock.trusts_preview() { SKIPPED_ENTRIES } else { 0 };
             (self.preview_ts, self.exact_preview) = (view.ts, Some(view.inspect(Transaction::version)));
             self.preview_limit = wanted
+                .min(self.max_entries)
                 .saturating_add(spare)
                 .max(self.preview_limit.saturating_mul(PREVIEW_GROWTH));
             let options = ScanOptions {
@@ -240,7 +249,7 @@ impl LockingCursor {
         for (at, entry) in self.preview.iter().enumerate() {
             matches += usize::from(!entry.is_rejected);
             let is_last_known = at + 1 == self.preview.len() && !self.is_preview_complete;
-            if matches >= wanted || at + 1 == self.max_step || is_last_known {
+            if matches >= wanted || at + 1 == self.max_step.min(self.max_entries) || is_last_known {
                 return (at + 1, self.span_through(&entry.key));
             }
         }

@@ -9,6 +9,7 @@ use ilmenite_store::{self as store, KeyRange, LockKind, RangeRead, RowPredicate,
 use ilmenite_types::Datum;
 
 use super::{TableAccess, TableScanCursor};
+use crate::backfill::{BackfillBatch, BatchRange};
 use crate::locking::{Entry, EntryRules, LockingCursor, ScanLock, record_size};
 use crate::read_tracking::ScanPredicate;
 use crate::result::Row;
@@ -241,10 +242,22 @@ impl TableScanCursor {
                 }
             };
             let wanted = access.wanted.min(*remaining);
+            let batch = lock
+                .rt
+                .env
+                .batch
+                .and_then(BackfillBatch::range)
+                .filter(|_| access.scan.raw_slot.is_some());
+            cursor.max_entries = batch.map_or(usize::MAX, BatchRange::remaining_rows);
             let Some((mut entries, acquired)) = cursor.next(&lock, access, wanted).await? else {
                 self.locking = None;
                 return Ok(true);
             };
+            let sizes = entries.iter().map(|entry| entry.key.len() + entry.value.len());
+            if batch.is_some_and(|batch| batch.add(sizes, cursor.position())) {
+                *remaining = 0;
+                self.ranges.clear();
+            }
             lock.rt
                 .env
                 .statement

@@ -9,7 +9,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use ilmenite_catalog::{TableId, TableInfo};
 use ilmenite_error::{Error, Result, code};
-use ilmenite_executor::{BackfillBatch, BatchInput, PinnedTables};
+use ilmenite_executor::{BackfillBatch, BatchInput, BatchRange, PinnedTables, ScannedRows};
 use ilmenite_parser::{ParsedStatement, Statement, sql};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, Timestamp};
 use ilmenite_table::{ByteRateLimiter, RowMoves};
@@ -81,15 +81,6 @@ impl BackfillCursor {
     }
 }
 
-/// Some consecutive rows.
-#[derive(Default)]
-pub(super) struct ScannedRows {
-    pub count: usize,
-    bytes: usize,
-    /// The key that follows the last row.
-    end: Vec<u8>,
-}
-
 fn as_parsed(statement: &sql::Statement, original: &ParsedStatement) -> ParsedStatement {
     ParsedStatement {
         statement: Statement::Query(Box::new(statement.clone())),
@@ -143,6 +134,8 @@ impl Runner {
         mut size: BatchSize,
     ) -> Result<()> {
         let (limiter, mut blocked_since) = (ByteRateLimiter::default(), None);
+        // The size of the last batch, whose pause follows it because it must not hold its locks meanwhile.
+        let mut owed_bytes = 0;
         limiter.set_rate(self.task.job.reorg.max_write_speed);
         let mut committing: Option<CommittingBatch> = None;
         loop {
@@ -153,7 +146,12 @@ impl Runner {
                 }
             };
             let executed = match from.cloned() {
-                Some(from) => Some(self.execute_next(statement, from, size.rows, &limiter).await),
+                Some(from) => Some(
+                    match self.throttle(&limiter, std::mem::take(&mut owed_bytes)).await {
+                        Ok(()) => self.execute_next(statement, from, size.rows).await,
+                        Err(error) => Err(error),
+                    },
+                ),
                 None => None,
             };
             let result = async {
@@ -166,6 +164,7 @@ impl Runner {
                 match executed {
                     Some(Ok(None)) => return Ok(true),
                     Some(Ok(Some(batch))) if batch.may_overlap || !overlaps => {
+                        owed_bytes = batch.bytes;
                         committing = Some(self.begin_commit(batch)?)
                     }
                     Some(Err(error)) if !overlaps => return Err(error),
@@ -216,7 +215,7 @@ impl Runner {
         let (snapshot, (sender, mut receiver)) =
             (journal.begin_selection().await?, tokio::sync::mpsc::channel(1));
         let selecting = async {
-            let input = (BatchInput::Selection(sender), Some(snapshot));
+            let input = BackfillBatch::new(BatchInput::Selection(sender), Some(snapshot));
             let executed = self
                 .execute_batch(statement, input, cursor.now_micros, true)
                 .await;
@@ -247,45 +246,35 @@ impl Runner {
         Ok(cursor)
     }
 
-    /// Returns the input of the next batch and the cursor after it, or `None` at the end.
-    async fn next_batch(
+    /// Returns the input of the next batch, or `None` at the end.
+    async fn next_input(
         &mut self,
         cursor: &mut BackfillCursor,
         plan: &BackfillPlan,
         size: usize,
-        limiter: &ByteRateLimiter,
-    ) -> Result<Option<(BatchInput, BackfillCursor)>> {
-        let (input, rows) = if let Some(selection) = &cursor.selection {
-            let items = self
-                .task
-                .journal
-                .selected(selection.snapshot, &cursor.rest.start, size)
-                .await?;
-            let Some((last, _)) = items.last() else {
-                return Ok(None);
-            };
-            let rows = ScannedRows {
-                count: items.len(),
-                bytes: self.selected_bytes(&items, plan).await?,
-                end: [&last[..], &[0]].concat(),
-            };
-            (BatchInput::Selected(items), rows)
-        } else if self.enter_partition(cursor, plan).await? {
-            let mut rows = self.scan(cursor.rest.clone(), size, false).await?;
-            if rows.count < size {
-                rows.end = cursor.rest.end.to_vec();
-            }
-            (
-                BatchInput::Range(KeyRange::new(cursor.rest.start.clone(), rows.end.clone())),
-                rows,
-            )
-        } else {
-            return Ok(None);
+    ) -> Result<Option<BatchInput>> {
+        let Some(selection) = &cursor.selection else {
+            let has_rows = self.enter_partition(cursor, plan).await?;
+            return Ok(has_rows.then(|| BatchInput::Range(BatchRange::new(cursor.rest.clone(), size))));
         };
-        self.throttle(limiter, rows.bytes).await?;
-        let mut next = cursor.clone();
-        (next.rest.start, next.scanned_rows) = (rows.end.into(), next.scanned_rows + rows.count as u64);
-        Ok(Some((input, next)))
+        let journal = &self.task.journal;
+        let items = journal
+            .selected(selection.snapshot, &cursor.rest.start, size)
+            .await?;
+        Ok((!items.is_empty()).then_some(BatchInput::Selected(items)))
+    }
+
+    /// Returns the rows that an executed batch has read.
+    async fn scanned_by(&self, batch: &BackfillBatch, plan: &BackfillPlan) -> Result<ScannedRows> {
+        match &batch.input {
+            BatchInput::Range(range) => Ok(range.scanned()),
+            BatchInput::Selected(items) if let Some((last, _)) = items.last() => Ok(ScannedRows {
+                count: items.len(),
+                bytes: self.selected_bytes(items, plan).await?,
+                end: [&last[..], &[0]].concat().into(),
+            }),
+            _ => Err(Error::bug("a batch has no input")),
+        }
     }
 
     /// Returns the size of the selected rows, if the speed limit needs it.
@@ -311,54 +300,46 @@ impl Runner {
             else {
                 return Ok(false);
             };
-            let last = self.scan(range.clone(), 1, true).await?;
+            let end = self.end_of_rows(range.clone()).await?.unwrap_or_default();
             (cursor.rest, cursor.partition_end) =
-                (KeyRange::new(range.start.clone(), last.end), range.end.clone());
+                (KeyRange::new(range.start.clone(), end), range.end.clone());
         }
         Ok(true)
     }
 
-    pub(super) async fn scan(&self, range: KeyRange, limit: usize, reverse: bool) -> Result<ScannedRows> {
+    /// Returns the key that follows the last row in `range`, if it has one.
+    pub(super) async fn end_of_rows(&self, range: KeyRange) -> Result<Option<Vec<u8>>> {
         let options = ScanOptions {
-            reverse,
-            limit,
-            first_pairs: limit.min(1024),
-            // Only the speed limit needs the size of the rows.
-            key_only: self.task.job.reorg.max_write_speed == 0,
+            reverse: true,
+            limit: 1,
+            first_pairs: 1,
+            key_only: true,
             bypass_cache: true,
             ..ScanOptions::default()
         };
-        let store = &self.session.engine.store;
+        let (store, mut batch) = (&self.session.engine.store, KvBatch::new());
         self.until_stopped(async {
             let mut scan = store.scan(range, store.timestamp().await?, options)?;
-            let (mut batch, mut rows) = (KvBatch::new(), ScannedRows::default());
             while scan.next_batch(&mut batch).await? {
-                for (key, value) in batch.iter() {
-                    (rows.count, rows.bytes) = (rows.count + 1, rows.bytes + key.len() + value.len());
-                    rows.end.clear();
-                    rows.end.extend(key.iter().chain(&[0]));
+                if let Some((key, _)) = batch.iter().next() {
+                    return Ok(Some([key, &[0]].concat()));
                 }
             }
-            Ok(rows)
+            Ok(None)
         })
         .await
     }
 
-    /// Runs a statement on `input` in a new transaction, which the caller must end.
+    /// Runs a statement on `batch` in a new transaction, which the caller must end.
     async fn execute_batch(
         &mut self,
         statement: &ParsedStatement,
-        (input, snapshot): (BatchInput, Option<Timestamp>),
+        batch: Arc<BackfillBatch>,
         now_micros: i64,
         waits: bool,
     ) -> Result<u64> {
-        let shared = Default::default();
         self.recorder()?.generated_id = None;
-        self.recorder()?.batch = Some(Arc::new(BackfillBatch {
-            input,
-            snapshot,
-            shared,
-        }));
+        self.recorder()?.batch = Some(batch);
         let own = self.session.vars.clone();
         self.session.vars.for_batch(now_micros as f64 / 1e6, waits);
         self.session.vars.allow_unsafe_updates();
@@ -372,11 +353,10 @@ impl Runner {
     async fn execute_next(
         &mut self,
         (statement, plan): (&ParsedStatement, &BackfillPlan),
-        mut from: BackfillCursor,
+        mut next: BackfillCursor,
         size: usize,
-        limiter: &ByteRateLimiter,
     ) -> Result<Option<ExecutedBatch>> {
-        let Some((input, mut next)) = self.next_batch(&mut from, plan, size, limiter).await? else {
+        let Some(input) = self.next_input(&mut next, plan, size).await? else {
             return Ok(None);
         };
         let (began, selection) = (Instant::now(), next.selection.as_ref());
@@ -384,10 +364,13 @@ impl Runner {
             .filter(|_| plan.kind == BackfillKind::Joined)
             .map(|selection| selection.snapshot);
         let total = selection.map_or(plan.rows, |selection| selection.rows as f64);
-        let share = next.scanned_rows as f64 / total.max(next.scanned_rows as f64 + 1.0);
+        let batch = BackfillBatch::new(input, snapshot);
         let changed_rows = self
-            .execute_batch(statement, (input, snapshot), next.now_micros, size == 1)
+            .execute_batch(statement, batch.clone(), next.now_micros, size == 1)
             .await?;
+        let scanned = self.scanned_by(&batch, plan).await?;
+        (next.rest.start, next.scanned_rows) = (scanned.end, next.scanned_rows + scanned.count as u64);
+        let share = next.scanned_rows as f64 / total.max(next.scanned_rows as f64 + 1.0);
         next.first_id = next.first_id.or(self.recorder()?.generated_id);
         let replaced = || cannot_continue(format_args!("another statement has replaced {}", plan.table.name));
         let table = self.session.txn.pinned(plan.table.id).ok_or_else(replaced)?;
@@ -398,6 +381,7 @@ impl Runner {
             began,
             size,
             changed_rows,
+            bytes: scanned.bytes,
             share,
             cursor: next,
             may_overlap: !plan.calls_functions && table.triggers.is_empty() && !references_itself,

@@ -1,4 +1,4 @@
-//! Commits the batch of a backfill in a task of its own, so that the next batch can run meanwhile.
+//! Commits the batch of a backfill or of its revert in a task of its own, so that the next batch can run meanwhile.
 //!
 //! The batches still commit in order. The committing batch holds its locks, so the next one either is independent of
 //! it, or fails and runs again afterwards.
@@ -19,6 +19,8 @@ pub(super) struct ExecutedBatch {
     /// The most rows that it could have.
     pub size: usize,
     pub changed_rows: u64,
+    /// The size of the rows that it has read.
+    pub bytes: usize,
     /// The completed share of the statement, and its cursor, after the batch.
     pub share: f64,
     pub cursor: BackfillCursor,
@@ -30,24 +32,45 @@ pub(super) struct CommittingBatch {
     pub batch: ExecutedBatch,
     state: ScriptState,
     checkpoint: Checkpoint,
-    task: JoinHandle<Result<Instant>>,
+    commit: BackgroundCommit,
+}
+
+#[must_use]
+pub(super) struct BackgroundCommit(JoinHandle<Result<Instant>>);
+
+impl BackgroundCommit {
+    /// Returns the time at which the transaction has committed.
+    pub(super) async fn end(self) -> Result<Instant> {
+        let lost = |error| {
+            Error::other(
+                ErrorClass::Transient,
+                format!("a batch's commit has not ended: {error}"),
+            )
+        };
+        self.0.await.map_err(lost)?
+    }
 }
 
 impl Runner {
+    /// Begins to commit the session's transaction, so that the session can begin another one.
+    pub(super) fn commit_in_background(&mut self) -> BackgroundCommit {
+        let mut txn = self.session.split_off_transaction();
+        let task = tokio::spawn(async move { txn.commit().await.map(|()| Instant::now()) });
+        // Tokio reserves the newest task for this thread, which is about to run the next batch.
+        tokio::spawn(async {});
+        BackgroundCommit(task)
+    }
+
     pub(super) fn begin_commit(&mut self, batch: ExecutedBatch) -> Result<CommittingBatch> {
         let mut checkpoint = self.checkpoint.clone();
         checkpoint.backfill = Some(batch.cursor.clone());
         let state = self.next_state(&mut checkpoint, batch.changed_rows, Some(batch.share))?;
         *self.recorder()?.next_state.lock() = Some(state.clone());
-        let mut txn = self.session.split_off_transaction();
-        let task = tokio::spawn(async move { txn.commit().await.map(|()| Instant::now()) });
-        // Tokio reserves the newest task for this thread, which is about to run the next batch.
-        tokio::spawn(async {});
         Ok(CommittingBatch {
             batch,
             state,
             checkpoint,
-            task,
+            commit: self.commit_in_background(),
         })
     }
 
@@ -56,13 +79,7 @@ impl Runner {
         &mut self,
         committing: CommittingBatch,
     ) -> Result<(ExecutedBatch, Duration)> {
-        let lost = |error| {
-            Error::other(
-                ErrorClass::Transient,
-                format!("a batch's commit has not ended: {error}"),
-            )
-        };
-        let ended = committing.task.await.map_err(lost)??;
+        let ended = committing.commit.end().await?;
         (self.state, self.checkpoint) = (committing.state, committing.checkpoint);
         failpoint("script::checkpoint::after")?;
         let time = ended - committing.batch.began;

@@ -13,7 +13,7 @@ use ilmenite_table::ByteRateLimiter;
 use super::{Runner, failpoint, is_lock_conflict};
 use crate::refused;
 use crate::reversal::reversal_requests;
-use crate::revert::{Pass, revert};
+use crate::revert::{Pass, Reverted, revert};
 
 /// The longest wait for a row lock, during which the other rows of the transaction stay locked.
 const MAX_LOCK_WAIT: Duration = Duration::from_millis(200);
@@ -23,6 +23,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 fn adds_foreign_key(statement: &DdlStatement) -> bool {
     matches!(statement, DdlStatement::AlterTable { actions, .. }
         if actions.iter().any(|action| matches!(action, AlterAction::AddForeignKey(_))))
+}
+
+fn ends_with_job(head: &JournalHead) -> bool {
+    head.steps
+        .last()
+        .is_some_and(|(number, _)| number + 1 == head.entries)
 }
 
 impl Runner {
@@ -52,20 +58,14 @@ impl Runner {
 
     async fn revert_entries(&mut self, entries: u64) -> Result<JournalHead> {
         let (journal, limiter) = (self.task.journal.clone(), ByteRateLimiter::default());
-        // A rollback ends a failure, so only an undo is throttled.
-        if self.task.job.undoes().is_some() {
-            limiter.set_rate(self.task.job.reorg.max_write_speed);
-        }
+        limiter.set_rate(self.max_revert_speed());
         // The conflicts must have the present keys of their rows, which a schema change can alter.
         let (mut head, mut has_old_keys) = (journal.open().await?.head, true);
         let is_retry = head.entries == entries && self.task.job.undoes().is_some();
         while head.entries > entries {
             failpoint("script::revert::before")?;
             self.session.begin_internal_statement(REVERTING)?;
-            if head
-                .steps
-                .last()
-                .is_some_and(|(number, _)| number + 1 == head.entries)
+            if ends_with_job(&head)
                 && let JournalEntry::Job(step) = journal.entry(head.entries - 1).await?
             {
                 (head, has_old_keys) = (Box::pin(self.reverse_job(&step, &head)).await?, true);
@@ -78,7 +78,7 @@ impl Runner {
                 },
                 false => Pass::Transaction,
             };
-            head = self.revert_rows(pass, &limiter).await?;
+            head = self.revert_rows(pass, entries, &limiter).await?;
         }
         if head.conflicts > 0 {
             self.session.begin_internal_statement(REVERTING)?;
@@ -88,6 +88,7 @@ impl Runner {
                         is_last: true,
                         is_retry,
                     },
+                    entries,
                     &limiter,
                 )
                 .await?;
@@ -95,18 +96,69 @@ impl Runner {
         Ok(head)
     }
 
-    async fn revert_rows(&mut self, pass: Pass, limiter: &ByteRateLimiter) -> Result<JournalHead> {
+    /// A rollback ends a failure, so only an undo is throttled.
+    fn max_revert_speed(&self) -> u64 {
+        self.task
+            .job
+            .undoes()
+            .map_or(0, |_| self.task.job.reorg.max_write_speed)
+    }
+
+    /// Runs `pass`. While that commits, it may revert the next transaction, and so on, until the first `entries` remain.
+    async fn revert_rows(
+        &mut self,
+        pass: Pass,
+        entries: u64,
+        limiter: &ByteRateLimiter,
+    ) -> Result<JournalHead> {
+        let mut reverted = self.revert_when_unblocked(pass).await?;
+        loop {
+            let Reverted {
+                head,
+                bytes,
+                may_overlap,
+            } = reverted;
+            let has_next = pass == Pass::Transaction && head.entries > entries && !ends_with_job(&head);
+            let commit = self.commit_in_background();
+            let next = match may_overlap && has_next && self.max_revert_speed() == 0 {
+                true => self.revert_during_commit(&head).await,
+                false => Ok(None),
+            };
+            reverted = match commit.end().await.and(next) {
+                Ok(Some(next)) => next,
+                Ok(None) => return self.throttle(limiter, bytes).await.map(|()| head),
+                Err(error) => return self.session.txn.rollback().await.and(Err(error)),
+            };
+        }
+    }
+
+    async fn revert_when_unblocked(&mut self, pass: Pass) -> Result<Reverted> {
         let mut blocked_since: Option<std::time::Instant> = None;
         loop {
             // The first attempts do not wait, so that they cannot cause a deadlock.
             let wait = blocked_since.map_or(Duration::ZERO, |since| (since.elapsed() / 4).min(MAX_LOCK_WAIT));
-            match Box::pin(revert(&mut self.session, &self.task.journal, pass, wait)).await {
-                Ok((head, bytes)) => return self.throttle(limiter, bytes).await.map(|()| head),
+            match Box::pin(revert(&mut self.session, &self.task.journal, pass, (wait, None))).await {
                 Err(error) if is_lock_conflict(&error) => {
                     self.wait_to_retry(&mut blocked_since, error).await?
                 }
-                Err(error) => return Err(error),
+                result => return result,
             }
+        }
+    }
+
+    /// Reverts the transaction that is the last one under `head`. Returns `None` if it meets a lock.
+    async fn revert_during_commit(&mut self, head: &JournalHead) -> Result<Option<Reverted>> {
+        failpoint("script::revert::before")?;
+        self.session.begin_internal_statement(REVERTING)?;
+        let reverting = revert(
+            &mut self.session,
+            &self.task.journal,
+            Pass::Transaction,
+            (Duration::ZERO, Some(head)),
+        );
+        match Box::pin(reverting).await {
+            Err(error) if is_lock_conflict(&error) => Ok(None),
+            result => result.map(Some),
         }
     }
 
@@ -242,7 +294,7 @@ impl Runner {
                 .flat_map(|table| table.physical_ids())
                 .map(record_range),
         ) {
-            if self.scan(KeyRange::new(start, end), 1, false).await?.count > 0 {
+            if self.end_of_rows(KeyRange::new(start, end)).await?.is_some() {
                 return Err(refused(format!(
                     "it would drop the rows that have been written to {name} since job {} ({}); copy those that you need, \
                      and delete all of them from that table",
