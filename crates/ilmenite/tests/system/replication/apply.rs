@@ -307,11 +307,9 @@ async fn duplicate_in_a_local_unique_index_is_reported_and_applied() {
                    FROM information_schema.replica_duplicates ORDER BY index_name";
     let expected = [["test t ua 2 1"], ["test t ub 1 1"], ["test t uc 4 1"]];
     assert_eq!(rows(&mut pair.replica, reports).await, expected);
-    assert!(
-        pair.replica_server
-            .log()
-            .contains("duplicate in a local unique index")
-    );
+    let log = pair.replica_server.log();
+    assert!(log.contains("duplicate in a local unique index"), "{log}");
+    assert!(!log.contains("[entry="), "the log shows a row's value: {log}");
 }
 
 #[tokio::test]

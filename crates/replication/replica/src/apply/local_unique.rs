@@ -136,7 +136,6 @@ async fn report(engine: &NodeServices, violation: &Violation) -> Result<()> {
         database = %report.database,
         table = %report.table,
         index = %report.index,
-        entry = %report.entry,
         position = %report.position,
         "a replicated row is a duplicate in a local unique index; the index stops being unique"
     );
