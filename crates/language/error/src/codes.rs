@@ -11,12 +11,13 @@ pub struct CodeInfo {
     pub class: ErrorClass,
     /// The message template, with `{name}` placeholders for its arguments.
     pub message: &'static str,
-    /// Advice that tells the user how to resolve the error. It is published in the error reference.
+    /// Advice that tells the user how to resolve the error. It is published in the error reference. It is empty for
+    /// a MySQL error whose message shows the remedy.
     pub advice: &'static str,
 }
 
 macro_rules! codes {
-    ($($name:ident($($arg:ident),*) = $code:literal $state:literal $class:ident $text:literal, $advice:literal;)*) => {
+    ($($name:ident($($arg:ident),*) = $code:literal $state:literal $class:ident $text:literal $(, $advice:literal)?;)*) => {
         use std::fmt::Display;
 
         use super::{CodeInfo, ErrorClass};
@@ -27,7 +28,7 @@ macro_rules! codes {
             sqlstate: *$state,
             class: ErrorClass::$class,
             message: $text,
-            advice: $advice,
+            advice: concat!("" $(, $advice)?),
         }),*];
 
         #[allow(non_upper_case_globals)]
@@ -37,7 +38,7 @@ macro_rules! codes {
 
         impl Error {
             $(
-                #[doc = concat!(stringify!($code), ": `", $text, "`. ", $advice)]
+                #[doc = concat!(stringify!($code), ": `", $text, "`." $(, " ", $advice)?)]
                 pub fn $name($($arg: impl Display),*) -> Self {
                     Error {
                         code: $code,

@@ -170,7 +170,12 @@ mod tests {
                 "{}",
                 info.code
             );
-            assert!(!info.advice.is_empty(), "{} has no way out", info.code);
+            let is_mysql_user_error = info.class == ErrorClass::User && info.code < 8000;
+            assert!(
+                is_mysql_user_error || !info.advice.is_empty(),
+                "{} has no advice",
+                info.code
+            );
         }
     }
 
