@@ -1,8 +1,8 @@
-//! Checks the dependencies between layer folders, between crates and between modules, and compares the crate
-//! table in `ARCHITECTURE.md` with the Cargo manifests.
+//! Checks the dependencies between layer folders, between crates and between modules, and the crate table in
+//! `ARCHITECTURE.md`.
 //!
-//! The table lists crates from the highest layer to the lowest. Each crate must depend on exactly the crates
-//! that its row names, and all of them must be in lower layers. Dev-dependencies are exempt.
+//! The table lists crates from the highest layer to the lowest, and a crate may depend only on those below it.
+//! Dev-dependencies are exempt.
 
 use std::path::Path;
 
@@ -47,7 +47,6 @@ const DISPATCHERS: &[(&str, &str, &str)] = &[
 /// A row of the crate table in `ARCHITECTURE.md`.
 struct Row {
     name: String,
-    knows: Vec<String>,
     /// The files listed as the crate's entry points.
     starts_at: Vec<String>,
 }
@@ -62,7 +61,7 @@ fn map() -> Vec<Row> {
     let rows = after.lines().skip(2).take_while(|line| line.starts_with('|'));
     rows.map(|row| {
         let cells: Vec<&str> = row.split('|').map(str::trim).collect();
-        let [_, name, _what, knows, starts_at, _] = cells[..] else {
+        let [_, name, _what, starts_at, _] = cells[..] else {
             panic!("a row of the map has other columns: {row}");
         };
         let name = match name.split_once('[').and_then(|(_, rest)| rest.split_once(']')) {
@@ -70,23 +69,14 @@ fn map() -> Vec<Row> {
             Some((name, _)) => format!("ilmenite-{name}"),
             None => panic!("a row of the map names no crate: {row}"),
         };
-        let mut knows: Vec<String> = quoted(knows)
-            .iter()
-            .map(|name| format!("ilmenite-{name}"))
-            .collect();
-        knows.sort();
         let starts_at = quoted(starts_at);
-        Row {
-            name,
-            knows,
-            starts_at,
-        }
+        Row { name, starts_at }
     })
     .collect()
 }
 
 #[test]
-fn crate_table_matches_the_manifests() {
+fn crate_table_lists_the_workspace() {
     let map = map();
     let crates = crates();
     assert!(crates.len() > 20, "only {} crates were found", crates.len());
@@ -98,18 +88,6 @@ fn crate_table_matches_the_manifests() {
                 found.name
             )),
             Some(row) => {
-                for name in found.knows.iter().filter(|name| !row.knows.contains(name)) {
-                    wrong.push(format!(
-                        "{} depends on {name}, which its row in ARCHITECTURE.md does not list",
-                        found.name
-                    ));
-                }
-                for name in row.knows.iter().filter(|name| !found.knows.contains(name)) {
-                    wrong.push(format!(
-                        "{} does not depend on {name}, which its row in ARCHITECTURE.md lists",
-                        found.name
-                    ));
-                }
                 for file in &row.starts_at {
                     let places = [found.dir.join("src").join(file), found.dir.join(file)];
                     if !places.iter().any(|place| place.is_file()) {
@@ -133,9 +111,11 @@ fn crate_table_matches_the_manifests() {
 fn no_crate_depends_on_a_higher_layer() {
     let map = map();
     let floor = |name: &str| map.iter().position(|row| row.name == name);
-    for (at, Row { name, knows, .. }) in map.iter().enumerate() {
+    for Crate { name, knows, .. } in &crates() {
         for known in knows {
-            let below = floor(known).is_some_and(|other| other > at);
+            let below = floor(name)
+                .zip(floor(known))
+                .is_some_and(|(own, other)| other > own);
             assert!(
                 below,
                 "{name} depends on {known}, which is not in a lower layer in ARCHITECTURE.md"
