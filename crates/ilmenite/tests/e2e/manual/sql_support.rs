@@ -24,9 +24,14 @@ async fn sql_support_page_matches_the_server() {
     let mut page = Page::default();
     for (kind, heading) in KINDS {
         page.block(&format!("## {heading}"));
+        let supported = features.extract_if(.., |row| row[0] == kind && row[2] == "done");
+        let mut supported = Vec::from_iter(supported.map(|row| row[1].clone()));
+        supported.dedup();
+        if !supported.is_empty() {
+            page.paragraph(&format!("Supported: {}.", supported.join("; ")));
+        }
         let rows = features.extract_if(.., |row| row[0] == kind).map(|row| {
             let support = match row[2].as_str() {
-                "done" => "Supported".to_owned(),
                 "warned" => format!("Ignored ({})", row[3]),
                 "refused" => format!("Rejected ({})", row[3]),
                 other => panic!("unknown level of support: {other}"),
