@@ -18,6 +18,7 @@ use ilmenite_types::Datum;
 use jiff::tz::TimeZone;
 
 use super::runtime::{Runtime, detach, holds};
+use crate::backfill::BatchRange;
 use crate::fulltext::SearchResult;
 use crate::index_intersection::IntersectedRowKeys;
 use crate::result::Row;
@@ -262,6 +263,11 @@ impl<'p> TableAccess<'p> {
             batch.restrict(&mut ranges);
         }
         Ok(ranges)
+    }
+
+    /// Returns the limit on this scan, if it finds the rows for the batch of a backfill.
+    fn batch_range<'r>(&self, rt: &Runtime<'r>) -> Option<&'r BatchRange> {
+        rt.env.batch?.range().filter(|_| self.scan.raw_slot.is_some())
     }
 
     /// Returns the key that a point range selects.

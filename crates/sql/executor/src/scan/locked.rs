@@ -9,7 +9,7 @@ use ilmenite_store::{self as store, KeyRange, LockKind, RangeRead, RowPredicate,
 use ilmenite_types::Datum;
 
 use super::{TableAccess, TableScanCursor};
-use crate::backfill::{BackfillBatch, BatchRange};
+use crate::backfill::BatchRange;
 use crate::locking::{Entry, EntryRules, LockingCursor, ScanLock, record_size};
 use crate::read_tracking::ScanPredicate;
 use crate::result::Row;
@@ -242,12 +242,7 @@ impl TableScanCursor {
                 }
             };
             let wanted = access.wanted.min(*remaining);
-            let batch = lock
-                .rt
-                .env
-                .batch
-                .and_then(BackfillBatch::range)
-                .filter(|_| access.scan.raw_slot.is_some());
+            let batch = access.batch_range(lock.rt);
             cursor.max_entries = batch.map_or(usize::MAX, BatchRange::remaining_rows);
             let Some((mut entries, acquired)) = cursor.next(&lock, access, wanted).await? else {
                 self.locking = None;

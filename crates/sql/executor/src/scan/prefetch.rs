@@ -97,6 +97,7 @@ impl TableAccess<'_> {
         let scan = self.scan;
         !rt.view.store.has_range_locks()
             && self.prefetched.misses < MAX_MISSES
+            && self.batch_range(rt).is_none()
             && scan.scan_rows <= BATCH_ROWS as f64
             && (scan.limit.is_none() && scan.limit_per_range.is_none() && scan.skip.is_none())
             && (scan.fulltext.is_none() && !self.awaits_searches() && self.searches.is_empty())
