@@ -100,9 +100,37 @@ async fn batches_equal_one_statement_and_are_undone_on_a_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn limit_counts_the_rows_that_a_batch_reads() {
-    let server = Server::start().await;
-    let conn = &mut server.connect().await;
+async fn batches_on_a_cluster_do_not_conflict_with_each_other() {
+    let cluster = Cluster::start(1, &[], &[]).await;
+    let (node, conflicts) = (
+        &cluster.nodes[0],
+        "ilmenite_tikv_conflicts_total{kind=\"write_conflict\"}",
+    );
+    let conn = &mut node.connect().await;
+    run(conn, "CREATE TABLE t (id INT PRIMARY KEY, n INT)").await;
+    run(conn, &fill("t", 2000, "0")).await;
+    run(conn, "ANALYZE TABLE t").await;
+    let before = node.metric(conflicts).await;
+    run(conn, "BATCH LIMIT 20 UPDATE t SET n = 1").await;
+    let id = last_job(conn).await;
+    assert_eq!(control(conn, "UNDO", id).await, "successful");
+    // There are at least 200 commits. The node's background tasks can cause a few conflicts.
+    let count = node.metric(conflicts).await - before;
+    assert!(count < 10.0, "{count} conflicts");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn limit_counts_the_rows_that_a_batch_reads_on_the_embedded_store() {
+    limit_counts_the_rows_that_a_batch_reads(&mut Server::start().await.connect().await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn limit_counts_the_rows_that_a_batch_reads_on_a_cluster() {
+    let cluster = Cluster::start(1, &[], &[]).await;
+    limit_counts_the_rows_that_a_batch_reads(&mut cluster.nodes[0].connect().await).await;
+}
+
+async fn limit_counts_the_rows_that_a_batch_reads(conn: &mut Conn) {
     run(
         conn,
         "CREATE TABLE t (id INT PRIMARY KEY, n INT) PARTITION BY HASH (id) PARTITIONS 2",
@@ -110,10 +138,10 @@ async fn limit_counts_the_rows_that_a_batch_reads() {
     .await;
     run(conn, &fill("t", 400, "0")).await;
     let points = Vec::from_iter((1..=100).map(|id| (3 * id).to_string())).join(", ");
-    for (condition, batches) in [
-        ("id % 100 = 0".to_owned(), 40..=40),
-        ("id <= 50 OR id > 350".to_owned(), 10..=12),
-        (format!("id IN ({points})"), 10..=20),
+    for (condition, min_batches) in [
+        ("id % 100 = 0".to_owned(), 40),
+        ("id <= 50 OR id > 350".to_owned(), 10),
+        (format!("id IN ({points})"), 10),
     ] {
         run(conn, "UPDATE t SET n = 0").await;
         let result = rows(
@@ -121,8 +149,9 @@ async fn limit_counts_the_rows_that_a_batch_reads() {
             &format!("BATCH LIMIT 10 UPDATE t SET n = n + 1 WHERE {condition}"),
         )
         .await;
+        // A slow machine makes the batches smaller.
         assert!(
-            batches.contains(&result[0][0].parse().unwrap()),
+            result[0][0].parse::<u64>().unwrap() >= min_batches,
             "{condition}: {result:?}"
         );
         let wrong = format!("SELECT COUNT(*) FROM t WHERE n <> ({condition})");

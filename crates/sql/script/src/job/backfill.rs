@@ -377,6 +377,7 @@ impl Runner {
         next.follow(&table)?;
         self.check_no_row_moved(&next, plan).await?;
         let references_itself = table.foreign_keys.relatives().any(|id| id == table.id);
+        let is_independent = !plan.calls_functions && table.triggers.is_empty() && !references_itself;
         Ok(Some(ExecutedBatch {
             began,
             size,
@@ -384,7 +385,7 @@ impl Runner {
             bytes: scanned.bytes,
             share,
             cursor: next,
-            may_overlap: !plan.calls_functions && table.triggers.is_empty() && !references_itself,
+            may_overlap: is_independent && self.can_overlap_commits(),
         }))
     }
 

@@ -52,6 +52,12 @@ impl BackgroundCommit {
 }
 
 impl Runner {
+    /// Returns whether a transaction may begin before the previous one has committed. Both write the journal's head, which
+    /// is a write conflict on a remote store.
+    pub(super) fn can_overlap_commits(&self) -> bool {
+        self.session.engine.store.exclusive()
+    }
+
     /// Begins to commit the session's transaction, so that the session can begin another one.
     pub(super) fn commit_in_background(&mut self) -> BackgroundCommit {
         let mut txn = self.session.split_off_transaction();

@@ -104,45 +104,47 @@ impl Runner {
             .map_or(0, |_| self.task.job.reorg.max_write_speed)
     }
 
-    /// Runs `pass`. While that commits, it may revert the next transaction, and so on, until the first `entries` remain.
+    /// Runs `pass`, and possibly reverts further transactions, but not the first `entries`.
     async fn revert_rows(
         &mut self,
         pass: Pass,
         entries: u64,
         limiter: &ByteRateLimiter,
     ) -> Result<JournalHead> {
-        let mut reverted = self.revert_when_unblocked(pass).await?;
-        loop {
-            let Reverted {
-                head,
-                bytes,
-                may_overlap,
-            } = reverted;
-            let has_next = pass == Pass::Transaction && head.entries > entries && !ends_with_job(&head);
-            let commit = self.commit_in_background();
-            let next = match may_overlap && has_next && self.max_revert_speed() == 0 {
-                true => self.revert_during_commit(&head).await,
-                false => Ok(None),
-            };
-            reverted = match commit.end().await.and(next) {
-                Ok(Some(next)) => next,
-                Ok(None) => return self.throttle(limiter, bytes).await.map(|()| head),
-                Err(error) => return self.session.txn.rollback().await.and(Err(error)),
-            };
-        }
-    }
-
-    async fn revert_when_unblocked(&mut self, pass: Pass) -> Result<Reverted> {
         let mut blocked_since: Option<std::time::Instant> = None;
         loop {
             // The first attempts do not wait, so that they cannot cause a deadlock.
             let wait = blocked_since.map_or(Duration::ZERO, |since| (since.elapsed() / 4).min(MAX_LOCK_WAIT));
-            match Box::pin(revert(&mut self.session, &self.task.journal, pass, (wait, None))).await {
+            match self.revert_and_commit(pass, entries, wait).await {
+                Ok(Reverted { head, bytes, .. }) => {
+                    return self.throttle(limiter, bytes).await.map(|()| head);
+                }
                 Err(error) if is_lock_conflict(&error) => {
                     self.wait_to_retry(&mut blocked_since, error).await?
                 }
-                result => return result,
+                Err(error) => return Err(error),
             }
+        }
+    }
+
+    /// Runs `pass`. While that commits, it may revert the next transaction, and so on. Returns the last revert.
+    async fn revert_and_commit(&mut self, pass: Pass, entries: u64, wait: Duration) -> Result<Reverted> {
+        let mut reverted =
+            Box::pin(revert(&mut self.session, &self.task.journal, pass, (wait, None))).await?;
+        let allows_overlap =
+            pass == Pass::Transaction && self.can_overlap_commits() && self.max_revert_speed() == 0;
+        loop {
+            let (head, commit) = (&reverted.head, self.commit_in_background());
+            let has_next = head.entries > entries && !ends_with_job(head);
+            let next = match allows_overlap && reverted.may_overlap && has_next {
+                true => self.revert_during_commit(head).await,
+                false => Ok(None),
+            };
+            reverted = match commit.end().await.and(next) {
+                Ok(Some(next)) => next,
+                Ok(None) => return Ok(reverted),
+                Err(error) => return self.session.txn.rollback().await.and(Err(error)),
+            };
         }
     }
 
