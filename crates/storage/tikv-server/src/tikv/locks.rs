@@ -28,7 +28,10 @@ pub(super) async fn lock(
         region.check_key(&m.key)?;
     }
     let region_id = request.context.as_ref().map_or(0, |context| context.region_id);
-    s.0.drain.admit(Timestamp(request.start_version), region_id)?;
+    let _admitted =
+        s.0.drain
+            .admit(Timestamp(request.start_version), region_id)
+            .await?;
     s.0.assert_operations(&request.mutations, true)?;
     let keys: Vec<Bytes> = request.mutations.iter().map(|m| own(&m.key)).collect();
     let force = request.wake_up_mode() == PessimisticLockWakeUpMode::WakeUpModeForceLock && keys.len() == 1;

@@ -620,3 +620,13 @@ async fn injected_faults_trigger_and_expire() {
     let again = again.expect("answers").into_inner();
     assert!(again.one_pc_commit_ts > start_ts && again.errors.is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drained_store_grants_no_lock_that_its_successor_would_lack() {
+    let served = TestStoreServer::new().await;
+    let c = served.client().await;
+    let start_ts = c.ts().await;
+    served.server.drain(Duration::from_secs(60)).await;
+    let refused = c.lock(lock(start_ts, start_ts, &["a"])).await.region_error;
+    assert!(refused.is_some_and(|error| error.not_leader.is_some()));
+}
