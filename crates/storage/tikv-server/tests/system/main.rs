@@ -6,5 +6,6 @@ mod flush;
 mod import;
 mod locks;
 mod protocol;
+mod refusals;
 mod regions;
 mod support;
