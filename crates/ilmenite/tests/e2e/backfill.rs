@@ -138,24 +138,21 @@ async fn limit_counts_the_rows_that_a_batch_reads(conn: &mut Conn) {
     .await;
     run(conn, &fill("t", 400, "0")).await;
     let points = Vec::from_iter((1..=100).map(|id| (3 * id).to_string())).join(", ");
-    for (condition, min_batches) in [
-        ("id % 100 = 0".to_owned(), 40),
-        ("id <= 50 OR id > 350".to_owned(), 10),
-        (format!("id IN ({points})"), 10),
+    for (condition, read) in [
+        ("id % 100 = 0".to_owned(), 400),
+        ("id <= 50 OR id > 350".to_owned(), 100),
+        (format!("id IN ({points})"), 100),
     ] {
-        run(conn, "UPDATE t SET n = 0").await;
-        let result = rows(
-            conn,
-            &format!("BATCH LIMIT 10 UPDATE t SET n = n + 1 WHERE {condition}"),
-        )
-        .await;
-        // A slow machine makes the batches smaller.
-        assert!(
-            result[0][0].parse::<u64>().unwrap() >= min_batches,
-            "{condition}: {result:?}"
-        );
-        let wrong = format!("SELECT COUNT(*) FROM t WHERE n <> ({condition})");
-        assert_eq!(number(conn, &wrong).await, 0, "{condition}");
+        // A slow machine makes the batches smaller, so only a limit of 1 gives a tight upper bound.
+        for limit in [10, 1] {
+            run(conn, "UPDATE t SET n = 0").await;
+            let batch = format!("BATCH LIMIT {limit} UPDATE t SET n = n + 1 WHERE {condition}");
+            let batches: u64 = rows(conn, &batch).await[0][0].parse().unwrap();
+            // Each partition can end with an empty batch.
+            assert!((read / limit..=read + 2).contains(&batches), "{batch}: {batches}");
+            let wrong = format!("SELECT COUNT(*) FROM t WHERE n <> ({condition})");
+            assert_eq!(number(conn, &wrong).await, 0, "{batch}");
+        }
     }
 }
 
