@@ -78,10 +78,10 @@ impl Step<'_> {
         if may_number && found != Some(false) {
             return Ok(planned);
         }
-        if found == Some(true) && !self.job.origin.is_replicated() {
+        if found != Some(false) && !self.job.origin.is_replicated() {
             return Err(DdlError::unsupported(format!(
-                "AUTO_INCREMENT on column '{}', whose zeros or NULLs would get new values although a foreign key uses \
-                 it: update those rows or drop the foreign key first",
+                "AUTO_INCREMENT on column '{}', which a foreign key uses and which may have zeros or NULLs that would get \
+                 new values: drop the foreign key first, or update those rows and index the column",
                 old.name
             )));
         }

@@ -320,3 +320,23 @@ async fn foreign_key_added_during_concurrent_writes_holds_or_is_rejected() {
     assert!(added > 0, "it was refused each time");
     node.stop().await;
 }
+
+#[tokio::test]
+async fn referenced_column_does_not_become_auto_increment_with_an_unseen_zero() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    super::numbers(s).await;
+    for statement in [
+        "CREATE TABLE p (k INT, a INT NOT NULL, PRIMARY KEY (k, a))",
+        "CREATE TABLE c (k INT, a INT, FOREIGN KEY (k, a) REFERENCES p (k, a))",
+        "INSERT INTO p SELECT x.n, y.n + 1 FROM numbers x, numbers y WHERE y.n < 2",
+        "INSERT INTO p VALUES (10000, 0)",
+    ] {
+        ok(s, statement).await;
+    }
+    let change = "ALTER TABLE p MODIFY a INT NOT NULL AUTO_INCREMENT, ADD KEY (a)";
+    assert_eq!(fails(s, change).await, 8200);
+    ok(s, "DELETE FROM p WHERE a = 0").await;
+    ok(s, "ALTER TABLE p ADD KEY by_a (a)").await;
+    ok(s, "ALTER TABLE p MODIFY a INT NOT NULL AUTO_INCREMENT").await;
+}
