@@ -108,7 +108,7 @@ enum Command {
     /// transactions currently block it. With --file, each statement of a migration is checked against the
     /// schema that the earlier ones would produce.
     Explain(client::ExplainArgs),
-    /// Check migration files, and apply each completely or not at all
+    /// Check migration files, and apply each as a job that can be undone
     ///
     /// Each file runs as one job on the server, which rolls it back if a statement fails. Large UPDATE and DELETE
     /// statements run in batches. Files that have been applied before are skipped. The exit status is 0 if all

@@ -44,7 +44,7 @@ impl FlywayConfig {
         let (name, value) = line.split_once('=').unwrap_or((&line, ""));
         let value = value.trim();
         match name.trim() {
-            // A file is applied completely or not at all in either case.
+            // A failed file is rolled back in either case.
             "executeInTransaction" => {}
             "placeholderReplacement" => self.replaces_placeholders = condition(value)?,
             "shouldExecute" => self.should_execute = condition(value)?,

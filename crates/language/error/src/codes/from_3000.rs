@@ -102,7 +102,7 @@ codes! {
     latitude_out_of_range(latitude, function) = 3617 b"22S03" User "Latitude {latitude} is out of range in function {function}. It must be within [-90.000000, 90.000000].",
         "Check the axis order: in SRID 4326, text has the latitude first.";
     not_implemented_for_geographic(function, types) = 3618 b"22S00" User "{function}({types}) has not been implemented for geographic spatial reference systems.",
-        "See the guide to spatial and vector types for the supported cases.";
+        "See the guide to spatial data for the supported cases.";
     mandatory_role(role) = 3628 b"HY000" User "The role {role} is a mandatory role and can't be revoked or dropped. The restriction can be lifted by excluding the role identifier from the global variable mandatory_roles.";
     cte_without_end(iterations) = 3636 b"HY000" User "Recursive query aborted after {iterations} iterations. Try increasing @@cte_max_recursion_depth to a larger value.",
         "Add a termination condition to the recursive query, or raise cte_max_recursion_depth.";

@@ -30,7 +30,7 @@ enum Marker {
     /// Turns the substitution of variables on or off.
     Variables(bool),
     Delimiter(String),
-    /// A file is applied completely or not at all in any case, so this has no effect.
+    /// A failed file is rolled back in any case, so this has no effect.
     NoTransaction,
     Unknown,
 }
