@@ -45,7 +45,7 @@ use ilmenite_store::Timestamp;
 use crate::ApplyMode;
 use crate::state::StateWrite;
 use batch::Batch;
-use pinned_tables::{TargetCache, is_building};
+use pinned_tables::TargetCache;
 use target::TargetTable;
 
 /// Applies row events, one batch at a time.
@@ -56,8 +56,6 @@ pub(crate) struct Applier {
     connection_id: u64,
     batch: Option<Batch>,
     position: Arc<str>,
-    /// The table whose index build made the last batch fail.
-    obstructing_build: Option<Arc<TargetTable>>,
 }
 
 fn no_batch() -> Error {
@@ -72,7 +70,6 @@ impl Applier {
             targets: Arc::default(),
             batch: None,
             position: "".into(),
-            obstructing_build: None,
         }
     }
 
@@ -142,30 +139,12 @@ impl Applier {
         }
     }
 
-    /// If the last batch was too large to be applied during an index build, calls `announce` with the table's
-    /// name, waits until the build has ended, and returns true.
-    pub(crate) async fn wait_for_build(&mut self, announce: impl FnOnce(String)) -> bool {
-        let Some(table) = self.obstructing_build.take() else {
-            return false;
-        };
-        announce(table.name());
-        let (catalog, id) = (&self.engine.catalog, table.info().id);
-        let mut versions = catalog.changed();
-        while catalog.view().table_by_id(id).is_some_and(is_building) {
-            if versions.changed().await.is_err() {
-                return false;
-            }
-        }
-        true
-    }
-
     /// Rolls back a batch that has failed with `error`, and returns the error to report.
     async fn abandon(&mut self, error: Error) -> Error {
         let Some(mut batch) = self.batch.take() else {
             return error;
         };
         let (has_lease, violation) = (batch.has_lease(), batch.take_violation());
-        self.obstructing_build = batch.obstructing_build(&error);
         batch.rollback().await;
         // Without the lease, the batch may have used outdated definitions, so its findings mean nothing.
         if !has_lease {

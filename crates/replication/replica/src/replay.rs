@@ -106,18 +106,6 @@ impl Replay {
             if std::mem::take(&mut attempts.has_committed) {
                 retries = None;
             }
-            let announce = |table| {
-                tracing::warn!(%table, "a large replicated transaction waits for an index build");
-                self.show_waiting(Some(format!(
-                    "Waiting for the index build on table {table}, because the transaction is too large to \
-                     be applied during it"
-                )));
-            };
-            if attempts.applier.wait_for_build(announce).await {
-                self.show_waiting(None);
-                retries = None;
-                continue;
-            }
             if is_retryable(&error) {
                 METRICS.retries.inc();
                 tracing::debug!(%error, "the replica retries a batch");

@@ -15,7 +15,7 @@ use ilmenite_store::KeyRange;
 use crate::change::RowId;
 use crate::error::{Error, Result};
 
-const NOTE_PREFIX: &[u8] = b"i/note/";
+pub(crate) const NOTE_PREFIX: &[u8] = b"i/note/";
 
 fn index_prefix(table: TableId, index: IndexId, out: &mut Vec<u8>) {
     out.extend_from_slice(NOTE_PREFIX);

@@ -315,6 +315,9 @@ pub trait StagedWrites: Send + Sync {
     /// back.
     async fn write(&mut self, mutations: Vec<Mutation>) -> Result<Vec<Mutation>>;
 
+    /// Lets `write` stage the keys with this prefix, which belong to no table. See `Transaction::stage_with_rows`.
+    fn include(&mut self, prefix: &'static [u8]);
+
     /// Begins to stage locked runs, which are ordered as for `RunSupport::commit_runs`. It counts as one call of
     /// `write`. The work continues in the background, and the returned future reports its end. No other writes may
     /// be staged before then. Dropping the future cancels the work.

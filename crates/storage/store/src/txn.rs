@@ -310,7 +310,7 @@ impl Transaction {
     /// the store and are discarded when the transaction ends.
     pub fn keep_private(&mut self, range: KeyRange) {
         if !self.private.contains(&range) {
-            self.keep_in_memory();
+            self.large.in_memory = true;
             self.private.push(range);
         }
     }

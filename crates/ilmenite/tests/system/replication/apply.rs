@@ -336,16 +336,7 @@ async fn indexes_built_while_the_stream_applies_match_their_table() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn large_transaction_waits_for_the_build_of_a_unique_index() {
-    apply_large_transaction_during_build("UNIQUE").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn large_transaction_runs_during_the_build_of_another_index() {
-    apply_large_transaction_during_build("").await;
-}
-
-async fn apply_large_transaction_during_build(kind: &str) {
+async fn large_transaction_runs_during_the_build_of_a_unique_index() {
     let mut pair = Pair::start(&["--memory-limit", "256MiB"]).await;
     pair.replicate(&["CREATE TABLE t (id INT PRIMARY KEY, a INT, v MEDIUMTEXT)"])
         .await;
@@ -357,7 +348,7 @@ async fn apply_large_transaction_during_build(kind: &str) {
     run(&mut first, "BEGIN; SELECT * FROM t").await;
     run(
         &mut pair.replica,
-        &format!("SET ilmenite_ddl_async = ON; CREATE {kind} INDEX slow ON t (a)"),
+        "SET ilmenite_ddl_async = ON; CREATE UNIQUE INDEX slow ON t (a)",
     )
     .await;
     let server = &pair.replica_server;
@@ -372,15 +363,8 @@ async fn apply_large_transaction_during_build(kind: &str) {
     let fill = "INSERT INTO t WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 700) \
                 SELECT i, i, REPEAT('x', 60000) FROM n";
     run(&mut pair.source, fill).await;
-    let is_waiting = || async {
-        let status = replica_status(&mut server.connect().await).await;
-        status["Replica_SQL_Running_State"].starts_with("Waiting for the index build on table test.t")
-    };
     let has_rows = || async { value(&mut server.connect().await, "SELECT COUNT(*) FROM t").await == "700" };
-    match kind {
-        "UNIQUE" => wait_until(120, "the applier waits", is_waiting).await,
-        _ => wait_until(120, "the rows arrive", has_rows).await,
-    }
+    wait_until(120, "the rows arrive", has_rows).await;
     run(&mut reader, "COMMIT").await;
     pair.replicate(&[]).await;
     job::wait_for_all(&mut pair.replica, 60).await;

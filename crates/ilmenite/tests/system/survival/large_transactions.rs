@@ -532,7 +532,11 @@ async fn large_transaction_runs_beside_a_build() {
         &format!("CREATE TABLE big (id INT PRIMARY KEY, n INT, body LONGTEXT); {fill}"),
     )
     .await;
-    for (round, change) in [(1, "ADD INDEX (n)"), (2, "MODIFY n VARCHAR(20)")] {
+    for (round, change) in [
+        (1, "ADD INDEX (n)"),
+        (2, "MODIFY n VARCHAR(20)"),
+        (3, "ADD UNIQUE (n)"),
+    ] {
         let mut writers = [
             server.connect().await,
             server.connect().await,

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use futures::future::try_join_all;
 use ilmenite_base::ErrorClass;
-use ilmenite_base::memory::{self, MemoryTracker};
+use ilmenite_base::memory::MemoryTracker;
 use ilmenite_binlog::{RowsEvent, TableMap};
 use ilmenite_ddl::SkippedObject;
-use ilmenite_error::{Error, Result, code};
+use ilmenite_error::{Error, Result};
 use ilmenite_session::NodeServices;
 use ilmenite_store::{Error as StoreError, LeaseEnd, Timestamp, Transaction, TxnMode};
 
@@ -19,7 +19,6 @@ use super::pinned_tables::{PinnedTables, TargetCache};
 use super::prefetch::prefetch;
 use super::row_writer::RowWriter;
 use super::search::RowSearch;
-use super::target::TargetTable;
 use crate::ApplyMode;
 
 /// The size of the buffered events at which they are applied.
@@ -28,8 +27,6 @@ const BUFFER_BYTES: usize = 4 << 20;
 const ROW_BYTES: usize = 1 << 10;
 /// The same for a row whose image lacks columns, because the stored row that is prefetched may be large.
 const PARTIAL_ROW_BYTES: usize = 16 << 10;
-/// A batch that an index build keeps in memory may take 1/`MEMORY_SHARE` of the server's memory limit.
-const MEMORY_SHARE: u64 = 8;
 /// The number of rows after which the applier lets other tasks run.
 const ROWS_PER_YIELD: usize = 256;
 
@@ -37,7 +34,6 @@ const ROWS_PER_YIELD: usize = 256;
 pub(super) struct Batch {
     engine: Arc<NodeServices>,
     writer: RowWriter,
-    memory: Arc<MemoryTracker>,
     buffer: Vec<DecodedEvent>,
     buffer_bytes: usize,
     bytes: usize,
@@ -50,8 +46,7 @@ impl Batch {
         connection_id: u64,
     ) -> Result<Batch> {
         let mut txn = Transaction::begin(&engine.store, TxnMode::Optimistic).await?;
-        // A large transaction moves its writes to the store or to disk. Where it cannot, only the server's
-        // memory limit bounds it.
+        // A large transaction moves its writes to the store or to disk.
         let memory = Arc::new(MemoryTracker::new(connection_id));
         txn.count_memory(&memory);
         txn.allow_spilling(&engine.spill_dir, memory.quota_bytes());
@@ -69,7 +64,6 @@ impl Batch {
                 deferred: Vec::new(),
                 violation: None,
             },
-            memory,
             buffer: Vec::new(),
             buffer_bytes: 0,
             bytes: 0,
@@ -91,13 +85,6 @@ impl Batch {
 
     pub(super) fn take_violation(&mut self) -> Option<Violation> {
         self.writer.violation.take()
-    }
-
-    /// Returns the table whose index build has caused `error` by keeping the batch in memory.
-    pub(super) fn obstructing_build(&self, error: &Error) -> Option<Arc<TargetTable>> {
-        let is_full = [code::query_memory_exceeded, code::server_memory_exceeded].contains(&error.code);
-        let table = self.writer.tables.building.clone();
-        table.filter(|_| is_full && self.engine.store.spill_support().is_none())
     }
 
     pub(super) async fn push(
@@ -149,12 +136,6 @@ impl Batch {
     /// Applies the buffered events to the transaction. `is_last` means that no more events follow.
     pub(super) async fn flush(&mut self, is_last: bool) -> Result<()> {
         let writer = &mut self.writer;
-        if writer.tables.building.is_some()
-            && self.engine.store.spill_support().is_none()
-            && let Some(limit) = memory::limit()
-        {
-            self.memory.set_quota(limit / MEMORY_SHARE);
-        }
         prefetch(writer, &self.buffer).await?;
         let mut rows = 0;
         for event in &self.buffer {

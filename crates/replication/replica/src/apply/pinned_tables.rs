@@ -87,19 +87,10 @@ impl TargetCache {
     }
 }
 
-/// Returns whether a job is building a unique index of the table. A transaction that changes its keys cannot move its
-/// writes to the store before it commits.
-pub(super) fn is_building(table: &TableRef) -> bool {
-    let mut indexes = table.indexes.iter().filter(|index| index.unique);
-    indexes.any(|index| index.state != SchemaState::Public && !index.awaits_publish())
-}
-
 /// The tables that a batch uses, each in the version that it has pinned.
 pub(super) struct PinnedTables {
     pub catalog: Arc<Catalog>,
     pub pins: TransactionPins,
-    /// One of the tables for which `is_building` holds.
-    pub building: Option<Arc<TargetTable>>,
     cache: Arc<TargetCache>,
     /// The timestamp at which the batch reads.
     snapshot: Timestamp,
@@ -117,7 +108,6 @@ impl PinnedTables {
         PinnedTables {
             catalog,
             pins,
-            building: None,
             cache,
             snapshot,
         }
@@ -166,13 +156,7 @@ impl PinnedTables {
                 view.check_usable(table)?;
             }
             match self.pins.pin(&view, id, true) {
-                PinOutcome::As(info) if self.is_readable(&info) => {
-                    let table = self.cache.table(&view, &info)?;
-                    if is_building(&info) {
-                        self.building = Some(table.clone());
-                    }
-                    return Ok(table);
-                }
+                PinOutcome::As(info) if self.is_readable(&info) => return self.cache.table(&view, &info),
                 PinOutcome::As(_) => return Err(Error::schema_changed()),
                 PinOutcome::Deadlocked => return Err(Error::deadlock()),
                 PinOutcome::Changed | PinOutcome::Locked => {}

@@ -11,7 +11,7 @@ use crate::batch::{BatchEntry, EncodedRowBatch, MultiValuedEntryPair};
 use crate::change::{OldRow, RowChange, RowId, RowOutcome};
 use crate::error::Result;
 use crate::row_moves::note_moved_row;
-use crate::unique_key_notes::append_note;
+use crate::unique_key_notes::{NOTE_PREFIX, append_note};
 
 /// The state needed to check and write one row change.
 pub(super) struct RowChangeWriter<'a> {
@@ -196,8 +196,8 @@ impl RowChangeWriter<'_> {
         if index.writes_notes {
             for (entry, row) in [old, new].into_iter().zip(self.rows()) {
                 if let (true, true, Some((table, handle))) = (entry.present, entry.distinct, row) {
-                    // Notes belong to no table, so they cannot be staged.
-                    txn.keep_in_memory();
+                    // A note names its row, whose lock therefore protects it.
+                    txn.stage_with_rows(NOTE_PREFIX);
                     note.clear();
                     let index_ids = (self.writer.table.id, index.id);
                     let partition = index.global.then_some(table);

@@ -55,7 +55,7 @@ impl PartitionWrites {
         while let Some(first) = rest.peek() {
             let prefix = Bytes::copy_from_slice(keyspaces.partition_of(&first.key));
             let own = Vec::from_iter(std::iter::from_fn(|| {
-                rest.next_if(|next| next.key.starts_with(&prefix))
+                rest.next_if(|next| keyspaces.partition_of(&next.key) == prefix)
             }));
             all.push(PartitionWrites {
                 prefix,

@@ -30,6 +30,8 @@ pub(crate) struct EmbeddedStage {
     /// versions.
     pieces: Vec<Option<Timestamp>>,
     kept_locks: ahash::AHashSet<Bytes>,
+    /// See `StagedWrites::include`.
+    included: Option<&'static [u8]>,
 }
 
 impl EmbeddedStage {
@@ -39,6 +41,7 @@ impl EmbeddedStage {
             start_ts,
             pieces: Vec::new(),
             kept_locks: Default::default(),
+            included: None,
         }
     }
 
@@ -67,9 +70,10 @@ impl StagedWrites for EmbeddedStage {
         let core = self.core.clone();
         core.check_open()?;
         let keyspaces = &core.keyspaces;
-        let is_small = |m: &Mutation| keyspaces.partition_of(&m.key).is_empty();
-        // Keys that belong to no table or index are few. They are returned to the caller, which keeps them in
-        // memory until the commit.
+        let is_included = |m: &Mutation| self.included.is_some_and(|prefix| m.key.starts_with(prefix));
+        let is_small = |m: &Mutation| keyspaces.partition_of(&m.key).is_empty() && !is_included(m);
+        // The other keys that belong to no table or index are few. They are returned to the caller, which keeps them
+        // in memory until the commit.
         let (small, mutations): (Vec<_>, Vec<_>) = mutations.into_iter().partition(is_small);
         if mutations.is_empty() {
             self.pieces.push(None);
@@ -98,6 +102,10 @@ impl StagedWrites for EmbeddedStage {
         drop(held);
         locks.unlock(self.start_ts, Some(&keys));
         Ok(small)
+    }
+
+    fn include(&mut self, prefix: &'static [u8]) {
+        self.included = Some(prefix);
     }
 
     async fn begin_runs(&mut self, runs: Vec<WriteRun>) -> Result<BoxFuture<'static, Result<()>>> {

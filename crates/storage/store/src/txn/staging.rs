@@ -70,7 +70,9 @@ pub(super) struct StagingState {
     /// Whether the transaction consists of one statement and always ends with it.
     pub of_one_statement: bool,
     /// Whether spilling is forbidden, because the writes must not reach the store before the commit.
-    in_memory: bool,
+    pub in_memory: bool,
+    /// See `Transaction::stage_with_rows`.
+    staged_prefix: Option<&'static [u8]>,
     /// Whether the user has set savepoints. They prevent spilling, because their undo records must stay in
     /// memory.
     has_savepoints: bool,
@@ -155,10 +157,10 @@ impl Transaction {
         }
     }
 
-    /// Disables staging for the rest of the transaction, because it has many writes that cannot be staged. Spilling to
-    /// the node's disk stays possible.
-    pub fn keep_in_memory(&mut self) {
-        self.large.in_memory = true;
+    /// Allows the keys with `prefix` to be staged, although they belong to no table. Other transactions do not wait for
+    /// such a key, so every writer of it must hold the lock on one particular row.
+    pub fn stage_with_rows(&mut self, prefix: &'static [u8]) {
+        self.large.staged_prefix = Some(prefix);
     }
 
     /// Returns whether some writes may be staged in the store and therefore missing from the buffer.
@@ -434,6 +436,9 @@ impl Transaction {
         let Some(stage) = &mut self.large.stage else {
             return Ok(());
         };
+        if let Some(prefix) = self.large.staged_prefix {
+            stage.include(prefix);
+        }
         let mut kept = Vec::new();
         let (mut piece, mut bytes) = (Vec::new(), 0);
         for (key, write) in writes {
