@@ -321,6 +321,7 @@ pub async fn change(
         duplicates: Default::default(),
         partitions: None,
         catalog: None,
+        locks_gaps: true,
         has_locked_old_rows: false,
         updated: None,
     };

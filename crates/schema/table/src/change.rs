@@ -25,6 +25,8 @@ pub struct WriteOptions<'a> {
     pub zone: Option<&'a TimeZone>,
     /// Whether foreign keys are enforced.
     pub foreign_keys: bool,
+    /// Whether the key of a missing parent stays locked, as it does above READ COMMITTED.
+    pub locks_gaps: bool,
     pub duplicates: DuplicateHandling,
     /// If set, the only partitions that rows may be written to.
     pub partitions: Option<&'a [TableId]>,

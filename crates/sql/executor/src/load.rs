@@ -88,6 +88,7 @@ pub fn load<'a>(
                 TxnMode::Pessimistic => env.store.timestamp().await?,
             },
             is_pessimistic: mode == TxnMode::Pessimistic,
+            is_repeatable: true,
             changes_duplicates: plan.replace,
             partitions: None,
         };

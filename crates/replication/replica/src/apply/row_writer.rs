@@ -106,6 +106,7 @@ impl RowWriter {
             duplicates: Default::default(),
             partitions: None,
             catalog: Some(&self.tables.catalog),
+            locks_gaps: true,
             has_locked_old_rows: false,
             updated: None,
         };

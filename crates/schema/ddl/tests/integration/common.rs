@@ -237,6 +237,7 @@ impl Node {
             duplicates: Default::default(),
             partitions: None,
             catalog: Some(&self.catalog),
+            locks_gaps: true,
             has_locked_old_rows: false,
             updated: None,
         };

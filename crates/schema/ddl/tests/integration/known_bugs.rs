@@ -386,6 +386,7 @@ async fn backfilled_index_is_identical_to_an_index_maintained_by_dml() {
             duplicates: Default::default(),
             partitions: None,
             catalog: None,
+            locks_gaps: true,
             has_locked_old_rows: false,
             updated: None,
         };

@@ -146,6 +146,7 @@ async fn other_columns_of_a_violating_row_can_be_updated_during_validation() {
             duplicates: Default::default(),
             partitions: None,
             catalog: None,
+            locks_gaps: true,
             has_locked_old_rows: false,
             updated: None,
         };

@@ -465,6 +465,7 @@ impl ModelChecker {
             duplicates: Default::default(),
             partitions: None,
             catalog: None,
+            locks_gaps: true,
             has_locked_old_rows: false,
             updated: None,
         };

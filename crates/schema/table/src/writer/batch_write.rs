@@ -152,8 +152,11 @@ impl TableWriter {
         let written = batch.write(txn, &lookups, outcomes)?;
         txn.locker().count_written_rows(written as u64);
         if written < changes.len() && txn.mode() == TxnMode::Pessimistic {
-            let violated = batch.violated_keys(&outcomes[first..]);
-            Box::pin(self.unlock_refused(txn, &batch.encoded, batch.current, violated, options)).await?;
+            let (violated, rows) = (
+                batch.violated_keys(&outcomes[first..]),
+                (&batch.encoded, &outcomes[first..]),
+            );
+            Box::pin(self.unlock_refused(txn, rows, batch.current, violated, options)).await?;
         }
         Ok(true)
     }

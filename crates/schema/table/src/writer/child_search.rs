@@ -112,6 +112,16 @@ impl ChildRowKeys<'_> {
         }
         record_keys(self.index, &self.batch).map(Some)
     }
+
+    /// Returns the key of the index entry or the record through which the first child row is found.
+    pub async fn first_entry(mut self) -> Result<Option<Bytes>> {
+        self.scan.next_batch(&mut self.batch).await?;
+        Ok(self
+            .batch
+            .iter()
+            .next()
+            .map(|(key, _)| Bytes::copy_from_slice(key)))
+    }
 }
 
 /// Returns the codec of the index of `table` that `path` uses, or `None` if it uses the record keys.

@@ -11,11 +11,14 @@
 
 use std::time::Duration;
 
+use ahash::AHashSet;
 use bytes::Bytes;
 use ilmenite_catalog::{ColumnId, ForeignKeyTarget, KeyPath, TableId, TableInfo};
 use ilmenite_codec::key::{INDEX_PREFIX_LEN, entry_to_int_record_key, entry_to_record_key, index_prefix};
 use ilmenite_codec::{HandleRef, IndexColumn, IndexEncoder, IndexLayout};
-use ilmenite_store::{GapWait, KeyRange, LockKind, RangeLockRequest, ScanOptions, Timestamp, Transaction};
+use ilmenite_store::{
+    GapWait, KeyRange, LockKind, LockedKeys, RangeLockRequest, ScanOptions, Timestamp, Transaction,
+};
 use ilmenite_types::FieldType;
 
 use super::locking::{CurrentKeyValues, none_if_busy};
@@ -251,15 +254,22 @@ impl TableWriter {
         }
         keys.sort_unstable();
         keys.dedup();
+        let mut acquired = Vec::new();
         if !keys.is_empty() {
-            let values = lock_parents(txn, &keys, options).await?;
-            lookups.rows = CurrentKeyValues {
-                keys,
-                values,
-                ..CurrentKeyValues::default()
-            };
+            let locked = lock_parents(txn, &keys, options).await?;
+            (lookups.rows.keys, lookups.rows.values, acquired) = (keys, locked.values, locked.acquired);
         }
         lookups.found = self.find_prefix_matches(txn, encoded, &ranges).await?;
+        if !options.locks_gaps {
+            let matched = AHashSet::from_iter(
+                lookups
+                    .found
+                    .iter()
+                    .map(|at| encoded.key(&encoded.entries()[*at])),
+            );
+            acquired.retain(|key| lookups.rows.get(key).is_none() && !matched.contains(&key[..]));
+            txn.locker().unlock(&acquired).await?;
+        }
         Ok(lookups)
     }
 
@@ -303,16 +313,16 @@ impl TableWriter {
     }
 }
 
-/// Takes shared locks on parent keys, and returns their values.
+/// Takes shared locks on parent keys.
 pub(super) async fn lock_parents(
     txn: &Transaction,
     keys: &[Bytes],
     options: WriteOptions<'_>,
-) -> Result<Vec<Option<Bytes>>> {
+) -> Result<LockedKeys> {
     let lock = |wait| txn.lock_as(LockKind::Shared, keys.to_vec(), options.for_update_ts, wait);
     if txn.store().has_range_locks() && !options.wait.is_zero() {
         if let Some(locked) = none_if_busy(lock(Duration::ZERO).await)? {
-            return Ok(locked.values);
+            return Ok(locked);
         }
         // Another transaction's lock on the gap of a missing parent blocks a key lock, but not a range lock.
         for key in keys {
@@ -330,7 +340,7 @@ pub(super) async fn lock_parents(
             }
         }
     }
-    Ok(lock(options.wait).await?.values)
+    Ok(lock(options.wait).await?)
 }
 
 /// The results of a batch's foreign key lookups in parent and child tables.

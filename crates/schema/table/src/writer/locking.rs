@@ -14,8 +14,10 @@ use crate::error::{Error, Result};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum KeyUsage {
-    /// The row change overwrites or deletes the key.
+    /// The row change overwrites or deletes the record.
     Changed,
+    /// The row change overwrites or deletes the index entry.
+    ChangedEntry,
     /// The key is a parent's key, which is locked before the search for child rows that reference it.
     Referenced,
     /// The row is a duplicate if the key exists.
@@ -33,6 +35,8 @@ impl KeyUsage {
 struct NeededKey {
     key: Bytes,
     usage: KeyUsage,
+    /// The position of the row in its batch.
+    row: usize,
 }
 
 impl TableWriter {
@@ -78,7 +82,7 @@ impl TableWriter {
             let mut add = |entry: &BatchEntry, usage| {
                 if entry.present {
                     let key = encoded.key_bytes(entry);
-                    needed.push(NeededKey { key, usage });
+                    needed.push(NeededKey { key, usage, row });
                 }
             };
             let (entries, foreign_key_entries) = entries.split_at(self.own_entries());
@@ -102,14 +106,14 @@ impl TableWriter {
                     continue;
                 }
                 if old.distinct {
-                    add(old, KeyUsage::Changed);
+                    add(old, KeyUsage::ChangedEntry);
                 }
                 // An existing entry of a global or non-public index may be stale, and is then overwritten.
                 if new.distinct && !is_same {
                     add(
                         new,
                         if index.global || index.is_pending_unique {
-                            KeyUsage::Changed
+                            KeyUsage::ChangedEntry
                         } else {
                             KeyUsage::Inserted
                         },
@@ -209,19 +213,23 @@ impl TableWriter {
         txn.mode() == TxnMode::Pessimistic && !txn.store().has_range_locks() && !self.may_have_backfill
     }
 
-    /// Adjusts the locks of a batch in which some rows were refused. Of the keys that a refused row would
-    /// have inserted, only the `violated` one stays locked, in shared mode unless the statement changes it.
+    /// Adjusts the locks of a batch in which some rows were refused. Of the index entries and new keys of a refused row,
+    /// only the `violated` one stays locked, in shared mode unless the statement changes it.
     pub(super) async fn unlock_refused(
         &self,
         txn: &Transaction,
-        encoded: &EncodedRowBatch,
+        (encoded, outcomes): (&EncodedRowBatch, &[RowOutcome]),
         mut current: CurrentKeyValues,
         mut violated: Vec<Bytes>,
         options: WriteOptions<'_>,
     ) -> Result<()> {
         let mut unused = std::mem::take(&mut current.acquired);
         let needed = self.needed_keys(encoded, txn.mode());
-        let still_needed = sorted_keys(needed.iter().filter(|key| !key.usage.is_new()));
+        let still_needed = sorted_keys(needed.iter().filter(|key| match key.usage {
+            KeyUsage::Changed | KeyUsage::Referenced => true,
+            KeyUsage::ChangedEntry => outcomes.get(key.row) == Some(&RowOutcome::Written),
+            KeyUsage::Inserted | KeyUsage::Generated => false,
+        }));
         violated.retain(|key| current.get(key).is_some());
         violated.sort_unstable();
         let is_violated = |key: &Bytes| violated.binary_search(key).is_ok();
@@ -319,7 +327,7 @@ async fn lock_in_order(
     options: WriteOptions<'_>,
 ) -> Result<CurrentKeyValues> {
     let (mut current, mut read) = (CurrentKeyValues::default(), Vec::new());
-    for NeededKey { key, usage } in needed {
+    for NeededKey { key, usage, .. } in needed {
         let lock = |kind| txn.lock_as(kind, vec![key.clone()], options.for_update_ts, options.wait);
         let may_share = usage == KeyUsage::Inserted && options.duplicates != DuplicateHandling::Change;
         let mut value = None;

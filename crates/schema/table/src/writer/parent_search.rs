@@ -67,7 +67,7 @@ impl TableWriter {
         }
         locks.sort_unstable();
         locks.dedup();
-        let parents = lock_parents(txn, &locks, options).await?;
+        let parents = lock_parents(txn, &locks, options).await?.values;
         let (ts, mut found) = (txn.store().timestamp().await?, Vec::with_capacity(keys.len()));
         for lookup in lookups {
             found.push(if link.is_exact() {

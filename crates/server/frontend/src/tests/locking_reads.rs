@@ -217,3 +217,22 @@ async fn a_statement_without_tables_takes_no_snapshot() {
     ok(a, "ROLLBACK").await;
     node.stop().await;
 }
+
+#[tokio::test]
+async fn skipped_row_leaves_its_index_entry_locked() {
+    let node = Node::open().await;
+    let (holder, skipper) = (&mut node.session(), &mut node.session());
+    ok(holder, "CREATE TABLE jobs (id INT PRIMARY KEY, k INT, KEY (k))").await;
+    ok(holder, "INSERT INTO jobs VALUES (1, 7)").await;
+    ok(holder, "BEGIN").await;
+    ok(holder, "SELECT * FROM jobs WHERE id = 1 FOR SHARE").await;
+    ok(skipper, "BEGIN").await;
+    let by_index = "SELECT id FROM jobs FORCE INDEX (k) WHERE k = 7 FOR UPDATE";
+    assert_eq!(rows(skipper, &format!("{by_index} SKIP LOCKED")).await, [""; 0]);
+    ok(holder, "COMMIT").await;
+    assert_eq!(
+        rows(holder, "SELECT k FROM jobs WHERE id = 1 FOR UPDATE NOWAIT").await,
+        ["7"]
+    );
+    assert_eq!(fails(holder, &format!("{by_index} NOWAIT")).await, 3572);
+}

@@ -91,6 +91,7 @@ pub fn attempt<'a>(
                 eval,
                 for_update_ts: newest.as_of,
                 is_pessimistic,
+                is_repeatable: newest.is_repeatable,
                 changes_duplicates: matches!(&planned.kind, PlannedStatementKind::Insert(plan) if plan.replace || plan.on_duplicate.is_some()),
                 partitions: None,
             },

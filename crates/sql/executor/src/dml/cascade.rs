@@ -18,7 +18,7 @@ use futures::future::BoxFuture;
 use ilmenite_catalog::{ForeignKeyBackReference, TableId, TableInfo};
 use ilmenite_codec::key;
 use ilmenite_error::{Error, Result, code};
-use ilmenite_store::{Timestamp, Transaction};
+use ilmenite_store::{LockKind, Timestamp, Transaction};
 use ilmenite_table::{
     ChildAction, ChildRowSearch, EncodedChanges, OldRow, PartialUpdate, RowChange, RowOutcome, WritableTable,
     WriteOptions, cascade_order, referenced_columns,
@@ -97,8 +97,8 @@ impl WriteContext<'_> {
         Ok(())
     }
 
-    /// Applies the changes without their cascades. For a row that is still referenced, it waits for the lock on a
-    /// child row, which an uncommitted transaction may have deleted. If that commits, the statement is retried.
+    /// Applies the changes without their cascades. For a row that is still referenced, it waits for a shared lock on a
+    /// child's index entry, which an uncommitted transaction may have deleted. If that commits, the statement is retried.
     async fn apply_alone(
         &self,
         table: &WritableTable,
@@ -120,8 +120,13 @@ impl WriteContext<'_> {
                 && let Some(old) = self.old_values(table, txn, change).await?
                 && let Some((key, ts)) = self.first_child(table, txn, at, &old).await?
             {
-                txn.lock(vec![key], ts, self.env.settings.lock_wait_timeout)
-                    .await?;
+                txn.lock_as(
+                    LockKind::Shared,
+                    vec![key],
+                    ts,
+                    self.env.settings.lock_wait_timeout,
+                )
+                .await?;
             }
             outcomes.push(outcome);
         }
@@ -148,7 +153,7 @@ impl WriteContext<'_> {
             .transpose()
     }
 
-    /// Returns the record key of a row that references `parent` through the foreign key at position `at` of the
+    /// Returns the index entry of a row that references `parent` through the foreign key at position `at` of the
     /// table's `referred_by`, and the timestamp at which it was found.
     async fn first_child(
         &self,
@@ -165,8 +170,8 @@ impl WriteContext<'_> {
         }
         let search = ChildRowSearch::new(&table.writer, at, self.child_table(referral)?.info())?;
         let ts = self.env.store.timestamp().await?;
-        let keys = search.scan(txn, &key, ts, true)?.next_keys().await?;
-        Ok(keys.and_then(|mut keys| keys.pop()).zip(Some(ts)))
+        let entry = search.scan(txn, &key, ts, true)?.first_entry().await?;
+        Ok(entry.zip(Some(ts)))
     }
 
     fn apply_cascading<'f>(

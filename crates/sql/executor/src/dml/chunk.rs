@@ -154,6 +154,7 @@ impl ChunkWork {
                 for_update_ts: options.for_update_ts,
                 wait: options.wait,
                 foreign_keys: options.foreign_keys,
+                locks_gaps: options.locks_gaps,
                 duplicates: options.duplicates,
                 has_locked_old_rows: options.has_locked_old_rows,
                 zone: None,

@@ -29,6 +29,8 @@ pub(crate) struct WriteContext<'a> {
     pub eval: &'a EvalContext,
     pub for_update_ts: Timestamp,
     pub is_pessimistic: bool,
+    /// Whether the isolation level is above READ COMMITTED.
+    pub is_repeatable: bool,
     /// Whether the statement replaces or updates a row that has the same unique key as a new row.
     pub changes_duplicates: bool,
     /// The only partitions that rows may be written to, if the statement has a PARTITION clause.
@@ -69,6 +71,7 @@ impl<'a> WriteContext<'a> {
             wait: self.env.settings.lock_wait_timeout,
             zone: None,
             foreign_keys: self.env.settings.foreign_key_checks,
+            locks_gaps: self.is_repeatable,
             partitions: self.partitions,
             catalog: Some(self.env.catalog),
             has_locked_old_rows: false,

@@ -433,7 +433,12 @@ impl LockingCursor {
             (self.source, self.preview_limit, self.is_preview_complete) = (None, 0, false);
             return Ok(());
         }
-        self.advance_past(&self.span_through(&entry));
+        let span = self.span_through(&entry);
+        if key != entry {
+            // InnoDB has locked the index entry by the time that it skips the row.
+            lock.try_range(&span, &[]).await?;
+        }
+        self.advance_past(&span);
         lock.unlock(&std::mem::take(&mut self.awaited)).await
     }
 

@@ -91,6 +91,7 @@ impl RowRestorer {
             duplicates: DuplicateHandling::Ignore,
             partitions: None,
             catalog: Some(&ctx.engine.catalog),
+            locks_gaps: true,
             has_locked_old_rows: true,
             updated: None,
         }
