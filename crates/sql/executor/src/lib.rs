@@ -39,6 +39,7 @@ mod index_intersection;
 mod join;
 mod load;
 mod locking;
+mod parallel_task;
 mod profile;
 mod progress;
 mod pushdown;
@@ -74,6 +75,7 @@ pub use env::{PinnedTables, Settings, StatementEnv, VirtualCursor, VirtualFilter
 pub use load::{
     EncodedRowReader, FieldRules, LoadDataSummary, LoadInput, StoredRows, encode_row, load, syntax_of,
 };
+pub use parallel_task::spawn_parallel;
 pub use profile::{OperatorStatistics, Profile};
 pub use progress::Progress;
 pub use query::{SentRowCounts, send};

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use ilmenite_base::ErrorClass;
 use ilmenite_ddl::ScriptState;
 use ilmenite_error::{Error, Result};
+use ilmenite_executor::spawn_parallel;
 use tokio::task::JoinHandle;
 
 use super::backfill::BackfillCursor;
@@ -61,10 +62,9 @@ impl Runner {
     /// Begins to commit the session's transaction, so that the session can begin another one.
     pub(super) fn commit_in_background(&mut self) -> BackgroundCommit {
         let mut txn = self.session.split_off_transaction();
-        let task = tokio::spawn(async move { txn.commit().await.map(|()| Instant::now()) });
-        // Tokio reserves the newest task for this thread, which is about to run the next batch.
-        tokio::spawn(async {});
-        BackgroundCommit(task)
+        BackgroundCommit(spawn_parallel(async move {
+            txn.commit().await.map(|()| Instant::now())
+        }))
     }
 
     pub(super) fn begin_commit(&mut self, batch: ExecutedBatch) -> Result<CommittingBatch> {

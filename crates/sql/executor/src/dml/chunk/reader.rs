@@ -18,6 +18,7 @@ use crate::dml::batch::{QUOTA_SHARE, max_batch_bytes};
 use crate::dml::context::DmlContext;
 use crate::dml::input::Input;
 use crate::env::StatementEnv;
+use crate::parallel_task::spawn_parallel;
 use crate::result::Row;
 use crate::runtime::{MemoryGuard, row_bytes};
 use crate::statement_locks::ReadAhead;
@@ -228,7 +229,7 @@ impl<'a> ChunkReader<'a> {
         self.read_rows += read.as_ref().map_or(0, Vec::len) as u64;
         let queued = match (read, admitted) {
             (Ok(rows), Some((work, memory))) => {
-                let task = tokio::spawn(async move { computed(work, rows, earlier_rows) });
+                let task = spawn_parallel(async move { computed(work, rows, earlier_rows) });
                 Queued::Computing(AbortOnDropHandle::new(task), memory)
             }
             (read, _) => {
