@@ -13,7 +13,7 @@ const FILL: &str =
     "INSERT INTO t (id, u, a, price, note) SELECT n, n, n % 7, n / 100, n FROM numbers WHERE n < 5000";
 
 /// Statements that succeed, warn, or fail in a late chunk.
-const STATEMENTS: [&str; 14] = [
+const STATEMENTS: [&str; 20] = [
     FILL,
     "UPDATE t SET a = a + 1, note = CONCAT('x', a), price = price * 1.013 WHERE id % 5 > 0",
     "UPDATE t SET a = IF(id % 2, a, 1), price = price",
@@ -28,6 +28,13 @@ const STATEMENTS: [&str; 14] = [
     "DELETE FROM t WHERE id % 3 = 0",
     "INSERT INTO t (id, u) SELECT n, IF(n = 8765, 4999, -n) FROM numbers WHERE n >= 5000",
     "INSERT INTO t (id, price) SELECT n, IF(n % 800, 1, n / 7) FROM numbers WHERE n >= 5000",
+    "INSERT INTO t (id, price) SELECT n, IF(n % 800, 2, n / 7) FROM numbers \
+     ON DUPLICATE KEY UPDATE price = price + VALUES(price), note = CONCAT(n % 9, a, HOUR(at))",
+    "INSERT INTO t (id, u) SELECT n % 3000, -n FROM numbers ON DUPLICATE KEY UPDATE u = VALUES(u), a = a + 1",
+    "INSERT INTO t (id, a) SELECT n, IF(n = 7777, 99999, 1) FROM numbers ON DUPLICATE KEY UPDATE a = 0",
+    "DELETE FROM t WHERE id % 3 = 1",
+    "INSERT IGNORE INTO t (id, a, note) SELECT n, IF(n % 1500, 1, 99999), REPEAT('x', n % 2000) FROM numbers",
+    "REPLACE INTO t (id, u, price) SELECT n % 4000, n % 3500, IF(n % 900, 1, 1.005) FROM numbers WHERE n < 6000",
 ];
 
 /// Returns the outcome, the warnings and the table's checksum after each statement.
@@ -70,6 +77,87 @@ async fn chunks_give_the_results_of_single_rows() {
         assert_eq!(all[1][at], all[0][at], "{statement}");
         assert_eq!(all[2][at], all[0][at], "in a transaction: {statement}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn chunks_generate_keys_in_the_order_of_their_rows() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    numbers(s).await;
+    ok(s, "SET sql_mode = '', auto_increment_increment = 3").await;
+    let list = Vec::from_iter((0..5000).map(|n| format!("({n})"))).join(",");
+    let sources = [
+        format!("VALUES {list}"),
+        // The chunk with the NULL is processed row by row.
+        format!("VALUES {}", list.replace("(3333)", "(NULL)")),
+        "SELECT n FROM numbers WHERE n < 5000 ORDER BY n".to_owned(),
+    ];
+    for key in ["PRIMARY KEY", "UNIQUE"] {
+        for (at, source) in sources.iter().enumerate() {
+            ok(
+                s,
+                &format!("CREATE TABLE t (id INT AUTO_INCREMENT {key}, n INT NOT NULL)"),
+            )
+            .await;
+            ok(s, &format!("INSERT INTO t (n) {source}")).await;
+            let in_order = "SELECT LAST_INSERT_ID(), COUNT(*), MAX(id) FROM t WHERE id = 1 + 3 * n OR n = 0";
+            assert_eq!(rows(s, in_order).await, ["1|5000|14998"], "{key}, source {at}");
+            ok(s, "ADMIN CHECK TABLE t").await;
+            ok(s, "DROP TABLE t").await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn chunks_are_numbered_again_after_other_inserts() {
+    let node = Node::open().await;
+    let (s, other) = (&mut node.session(), &mut node.session());
+    numbers(s).await;
+    ok(
+        s,
+        "CREATE TABLE keyed (id INT AUTO_INCREMENT PRIMARY KEY, n INT, KEY (n))",
+    )
+    .await;
+    ok(s, "CREATE TABLE keyless (n INT, KEY (n))").await;
+    for table in ["keyed", "keyless"] {
+        ok(other, "BEGIN").await;
+        ok(other, "SELECT * FROM numbers WHERE n = 4000 FOR UPDATE").await;
+        let insert = format!("INSERT INTO {table} (n) SELECT n FROM numbers ORDER BY n");
+        tokio::join!(ok(s, &insert), async {
+            while rows(other, "SELECT COUNT(*) FROM performance_schema.data_lock_waits").await == ["0"] {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+            ok(other, &format!("INSERT INTO {table} (n) VALUES (-1)")).await;
+            ok(other, "COMMIT").await
+        });
+        let stored = rows(s, &format!("SELECT n FROM {table} IGNORE INDEX (n)")).await;
+        let expected = (0..4000).chain([-1]).chain(4000..10_000);
+        assert!(stored.into_iter().eq(expected.map(|n| n.to_string())), "{table}");
+        ok(s, &format!("ADMIN CHECK TABLE {table}")).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn chunk_that_exhausts_the_keys_fails_like_single_rows() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    numbers(s).await;
+    let mut errors = Vec::new();
+    for trigger in [
+        "CREATE TRIGGER each_row AFTER INSERT ON t FOR EACH ROW SET @seen = 1",
+        "DO 0",
+    ] {
+        ok(
+            s,
+            "CREATE TABLE t (id SMALLINT AUTO_INCREMENT PRIMARY KEY, n INT) AUTO_INCREMENT = 30000",
+        )
+        .await;
+        ok(s, trigger).await;
+        errors.push(fails(s, "INSERT INTO t (n) SELECT n FROM numbers").await);
+        assert_eq!(rows(s, "SELECT COUNT(*) FROM t").await, ["0"]);
+        ok(s, "DROP TABLE t").await;
+    }
+    assert_eq!(errors[0], errors[1]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

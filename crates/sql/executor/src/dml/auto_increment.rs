@@ -69,6 +69,11 @@ impl<'a> ReservedIds<'a> {
         }
     }
 
+    /// Returns the distance between consecutive values.
+    pub(super) fn increment(&self) -> u64 {
+        self.numbering.increment
+    }
+
     /// Advances the table's counter past the explicit values of the inserted rows.
     pub(crate) async fn publish(&mut self, table: &WritableTable) -> Result<()> {
         advance_counter(table, self.greatest_explicit.take(), self.numbering.catalog).await

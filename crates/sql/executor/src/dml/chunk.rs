@@ -28,7 +28,7 @@ use super::context::DmlContext;
 use super::target::{StoredRow, StoredRowSlots, Target};
 use crate::result::Row;
 
-pub(super) use insert::{ChunkInsert, SourceTypes};
+pub(super) use insert::{ChunkInsert, GeneratedKeys, SourceTypes};
 pub(super) use reader::{ChunkReader, InputRows};
 pub(super) use update::ChunkUpdate;
 
@@ -36,6 +36,12 @@ pub(super) use update::ChunkUpdate;
 #[derive(Default)]
 pub(super) struct Chunk {
     pub input_rows: usize,
+    /// The input of an INSERT that generates keys, in case there are too few.
+    pub input: Vec<Row>,
+    /// Whether all inserted rows need an AUTO_INCREMENT value. Otherwise none does.
+    pub needs_ids: bool,
+    /// The keys of the first inserted row, once the rows have their `handles`.
+    keys: Option<GeneratedKeys>,
     /// The position in the input of each change. A row that an update leaves as it is has no change.
     positions: Vec<usize>,
     /// The row that each change updates or deletes.
@@ -184,8 +190,22 @@ impl ChunkWork {
         }
     }
 
-    /// Returns `None` if the rows must be processed one by one.
-    fn compute(&self, rows: &[Row], earlier_rows: u64) -> Option<Chunk> {
+    /// Returns the chunk, or the rows if they must be processed one by one.
+    fn compute(self: Arc<Self>, rows: Vec<Row>, earlier_rows: u64) -> InputRows {
+        let Some(mut chunk) = self.changes_for(&rows, earlier_rows) else {
+            return InputRows::Plain(rows);
+        };
+        let is_insert = matches!(self.kind, ChunkKind::Insert(_));
+        if !is_insert || chunk.keys.is_some() {
+            chunk.encoded = (self.table.writer).encode_ahead(&chunk.changes(), self.options(), self.needs);
+        }
+        if is_insert && chunk.keys != Some(GeneratedKeys::default()) {
+            chunk.input = rows;
+        }
+        InputRows::Chunk(Box::new(chunk), self)
+    }
+
+    fn changes_for(&self, rows: &[Row], earlier_rows: u64) -> Option<Chunk> {
         let eval = self.eval.with_own_warnings();
         let mut chunk = Chunk {
             input_rows: rows.len(),
@@ -209,7 +229,6 @@ impl ChunkWork {
                 chunk.positions = (0..rows.len()).collect();
             }
         }
-        chunk.encoded = (self.table.writer).encode_ahead(&chunk.changes(), self.options(), self.needs);
         Some(chunk)
     }
 }

@@ -18,7 +18,7 @@ use ilmenite_types::Datum;
 
 use super::auto_increment::{ReservedIds, id_of, is_no_id, reported_id, set_id};
 use super::batch::{BatchedRow, WriteBatch};
-use super::chunk::{Chunk, ChunkWork};
+use super::chunk::{Chunk, ChunkWork, GeneratedKeys};
 use super::context::DmlContext;
 use super::duplicates::DuplicateUpdate;
 use super::not_null::NotNullRules;
@@ -192,14 +192,50 @@ impl<'a> Inserter<'a> {
         self.batch.is_single_row()
     }
 
-    /// Writes the waiting rows, and then a chunk that follows `earlier_rows` rows.
+    /// Writes the waiting rows, and then reserves the keys of a chunk that follows `earlier_rows` rows. Returns `false` if
+    /// the keys run out within it.
+    pub(super) async fn number_chunk(
+        &mut self,
+        cx: &mut DmlContext<'_>,
+        (chunk, work): (&mut Chunk, &ChunkWork),
+        earlier_rows: u64,
+    ) -> Result<bool> {
+        self.flush(cx, Ok(())).await?;
+        let (table, rows, mut keys) = (
+            &self.target.table,
+            chunk.input_rows as u64,
+            GeneratedKeys::default(),
+        );
+        if chunk.needs_ids {
+            let first = match self.ids.peek().filter(|_| self.has_reserved) {
+                Some(first) => first,
+                None => self.ids.reserve(table, self.expected_ids).await?,
+            };
+            (self.has_reserved, keys.id) = (true, Some((first, self.ids.increment())));
+            if keys
+                .after(rows - 1)
+                .id
+                .is_some_and(|(last, _)| !self.ids.contains(last))
+            {
+                return Ok(false);
+            }
+        }
+        if table.generates_handles() {
+            keys.row_id = Some(cx.env().catalog.alloc_row_ids(table.info(), rows).await?);
+        }
+        Ok(chunk.use_keys(keys, work, earlier_rows))
+    }
+
+    /// Writes a chunk after `number_chunk`.
     pub(super) async fn write_chunk(
         &mut self,
         cx: &mut DmlContext<'_>,
         (chunk, work): (Chunk, &ChunkWork),
         earlier_rows: u64,
     ) -> Result<()> {
-        self.flush(cx, Ok(())).await?;
+        let is_generated = chunk.needs_ids;
+        self.expected_ids =
+            (self.expected_ids).saturating_sub(if is_generated { chunk.input_rows as u64 } else { 0 });
         let (
             table,
             Inserter {
@@ -207,7 +243,9 @@ impl<'a> Inserter<'a> {
             },
         ) = (self.target.table.clone(), &mut *self);
         let on_written = |values: &[Datum]| {
-            ids.consume(id_of(&table, values), false);
+            let id = id_of(&table, values);
+            ids.consume(id, is_generated);
+            summary.first_generated = summary.first_generated.or(id.filter(|_| is_generated));
             (summary.last_id, summary.wrote) = (reported_id(&table, values), true);
             (summary.records, summary.affected) = (summary.records + 1, summary.affected + 1);
         };

@@ -161,20 +161,29 @@ impl<'a> RowBuilder<'a> {
         let id_column = self.inserter.target.table.auto_increment;
         let id_position = plan.columns.iter().position(|column| Some(*column) == id_column);
         while let Some(rows) = input.next(cx, |cx| self.chunk_work(cx, types)).await? {
-            let mut rows = match rows {
-                InputRows::Plain(rows) => rows,
-                InputRows::Chunk(chunk, work) => {
-                    let earlier_rows = self.rows as u64;
-                    self.rows += chunk.input_rows;
-                    Box::pin(self.inserter.write_chunk(cx, (*chunk, &work), earlier_rows)).await?;
-                    continue;
+            let is_query = matches!(plan.source, InsertSource::Query(_));
+            let rows = match rows {
+                InputRows::Plain(mut rows) => {
+                    if is_query {
+                        cx.env().statement.detach_retained(&mut rows);
+                        self.inserter
+                            .expect_ids(count_missing_ids(rows.iter(), id_position, self.eval));
+                    }
+                    rows
+                }
+                InputRows::Chunk(mut chunk, work) => {
+                    let (inserter, earlier_rows) = (&mut self.inserter, self.rows as u64);
+                    if is_query {
+                        inserter.expect_ids(chunk.input_rows as u64);
+                    }
+                    if Box::pin(inserter.number_chunk(cx, (&mut chunk, &work), earlier_rows)).await? {
+                        self.rows += chunk.input_rows;
+                        Box::pin(inserter.write_chunk(cx, (*chunk, &work), earlier_rows)).await?;
+                        continue;
+                    }
+                    chunk.input
                 }
             };
-            if let InsertSource::Query(_) = plan.source {
-                cx.env().statement.detach_retained(&mut rows);
-                self.inserter
-                    .expect_ids(count_missing_ids(rows.iter(), id_position, self.eval));
-            }
             let computed = async {
                 for mut values in rows {
                     let extra = values.split_off(plan.columns.len());

@@ -71,13 +71,6 @@ pub(in crate::dml) struct ChunkReader<'a> {
     memory: Option<MemoryGuard>,
 }
 
-fn computed(work: Arc<ChunkWork>, rows: Vec<Row>, earlier_rows: u64) -> InputRows {
-    match work.compute(&rows, earlier_rows) {
-        Some(chunk) => InputRows::Chunk(Box::new(chunk), work),
-        None => InputRows::Plain(rows),
-    }
-}
-
 impl<'a> ChunkReader<'a> {
     /// `earlier_rows` is the number of rows that the statement has processed before `input`.
     pub(in crate::dml) fn new(input: Input<'a>, earlier_rows: u64) -> Self {
@@ -140,7 +133,7 @@ impl<'a> ChunkReader<'a> {
         let earlier_rows = self.read_rows;
         self.read_rows += rows.len() as u64;
         match self.admit(cx, &rows) {
-            Some((work, memory)) => self.hand_over(computed(work, rows, earlier_rows), memory),
+            Some((work, memory)) => self.hand_over(work.compute(rows, earlier_rows), memory),
             None => InputRows::Plain(rows),
         }
     }
@@ -229,7 +222,7 @@ impl<'a> ChunkReader<'a> {
         self.read_rows += read.as_ref().map_or(0, Vec::len) as u64;
         let queued = match (read, admitted) {
             (Ok(rows), Some((work, memory))) => {
-                let task = spawn_parallel(async move { computed(work, rows, earlier_rows) });
+                let task = spawn_parallel(async move { work.compute(rows, earlier_rows) });
                 Queued::Computing(AbortOnDropHandle::new(task), memory)
             }
             (read, _) => {
