@@ -127,7 +127,7 @@ fn deliberate_bugs_are_detected() {
     let mut undetected = Vec::new();
     for mutation in Mutation::ALL {
         let seed = match mutation {
-            Mutation::NoReconcile => 37,
+            Mutation::NoReconcile => 343,
             Mutation::NoLeaseCheck => 15,
             Mutation::ErrorIsEmpty => 11,
             Mutation::GapInRanges => 1,

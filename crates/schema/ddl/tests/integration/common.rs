@@ -230,16 +230,8 @@ impl Node {
         };
         let writer = TableWriter::new(info.clone())?;
         let options = WriteOptions {
-            for_update_ts: self.store.timestamp().await?,
-            wait: Duration::from_secs(60),
-            zone: None,
-            foreign_keys: true,
-            duplicates: Default::default(),
-            partitions: None,
             catalog: Some(&self.catalog),
-            locks_gaps: true,
-            has_locked_old_rows: false,
-            updated: None,
+            ..crate::write_options::write_options(self.store.timestamp().await?, Duration::from_secs(60))
         };
         let eval = EvalContext::new(StatementFacts {
             writes: true,

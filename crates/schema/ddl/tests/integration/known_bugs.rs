@@ -379,16 +379,11 @@ async fn backfilled_index_is_identical_to_an_index_maintained_by_dml() {
             })
             .collect();
         let options = WriteOptions {
-            for_update_ts: node.store.timestamp().await.unwrap(),
-            wait: Duration::from_secs(5),
             zone: zone.as_ref(),
-            foreign_keys: true,
-            duplicates: Default::default(),
-            partitions: None,
-            catalog: None,
-            locks_gaps: true,
-            has_locked_old_rows: false,
-            updated: None,
+            ..crate::write_options::write_options(
+                node.store.timestamp().await.unwrap(),
+                Duration::from_secs(5),
+            )
         };
         let outcomes = writer.apply(&mut txn, &changes, options).await.unwrap();
         assert!(outcomes.iter().all(|o| *o == RowOutcome::Written), "{outcomes:?}");

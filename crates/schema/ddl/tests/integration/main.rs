@@ -13,3 +13,4 @@ mod rewrite;
 mod throttling;
 mod undo;
 mod validate;
+mod write_options;

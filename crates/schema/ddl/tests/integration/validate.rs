@@ -138,18 +138,10 @@ async fn other_columns_of_a_violating_row_can_be_updated_during_validation() {
         let mut txn = ilmenite_store::Transaction::begin(&node.store, ilmenite_store::TxnMode::Pessimistic)
             .await
             .unwrap();
-        let options = ilmenite_table::WriteOptions {
-            for_update_ts: node.store.timestamp().await.unwrap(),
-            wait: Duration::from_secs(5),
-            zone: None,
-            foreign_keys: true,
-            duplicates: Default::default(),
-            partitions: None,
-            catalog: None,
-            locks_gaps: true,
-            has_locked_old_rows: false,
-            updated: None,
-        };
+        let options = crate::write_options::write_options(
+            node.store.timestamp().await.unwrap(),
+            Duration::from_secs(5),
+        );
         let (handle, datums) = (Handle::Int(id), row(id, a, b));
         let change = ilmenite_table::RowChange {
             old: Some(ilmenite_table::OldRow {

@@ -8,6 +8,8 @@ mod matrix;
 mod model_check;
 mod online;
 mod throttling;
+#[path = "../integration/write_options.rs"]
+mod write_options;
 
 /// Serializes the tests. Every test that runs a node holds this lock.
 static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());

@@ -38,7 +38,7 @@ use self::memory_store::{MemoryStore, SharedMemoryStore, State};
 use self::tables::{altered, datums, table};
 use ilmenite_backfill::Reconciler;
 use ilmenite_table::{IndexCodec, RowExtender, TableCodec};
-use ilmenite_table::{OldRow, Row, RowChange, RowOutcome, TableWriter, WriteOptions, note_range, split_note};
+use ilmenite_table::{OldRow, Row, RowChange, RowOutcome, TableWriter, note_range, split_note};
 
 const HANDLES: [i64; 3] = [1, 2, 3];
 const S: u64 = 10;
@@ -457,18 +457,7 @@ impl ModelChecker {
             new: new.as_ref().map(|(handle, datums)| Row { handle, datums }),
         };
         let for_update_ts = now(self.store.timestamp()).unwrap();
-        let options = WriteOptions {
-            for_update_ts,
-            wait: Duration::ZERO,
-            zone: None,
-            foreign_keys: true,
-            duplicates: Default::default(),
-            partitions: None,
-            catalog: None,
-            locks_gaps: true,
-            has_locked_old_rows: false,
-            updated: None,
-        };
+        let options = crate::write_options::write_options(for_update_ts, Duration::ZERO);
         match now(writer.apply(txn, &[change], options)) {
             Ok(outcomes) => {
                 let after = writes_of(txn);
