@@ -12,7 +12,6 @@ use ilmenite_plan::OnDuplicatePlan;
 use ilmenite_store::{LockKind, LockedKeys, Timestamp};
 use ilmenite_table::{RowChange, RowOutcome, WritableTable};
 use ilmenite_types::Datum;
-use jiff::tz::TimeZone;
 
 use super::assignments::{RowAssigner, RowUpdate, Validation};
 use super::auto_increment::id_of;
@@ -20,7 +19,6 @@ use super::column_values::changed;
 use super::context::DmlContext;
 use super::summary::InsertSummary;
 use super::target::{StoredRow, Target};
-use crate::result::Row;
 
 /// An upper bound on the conflicting rows that REPLACE deletes for one new row. Deleting one may reveal
 /// another, but there is at most one per unique key.
@@ -206,9 +204,8 @@ fn keeps_parents(table: &WritableTable, old: &[Datum], new: &[Datum]) -> bool {
 /// The ON DUPLICATE KEY UPDATE clause of a running statement.
 pub(crate) struct DuplicateUpdate<'p> {
     assigner: RowAssigner<'p>,
-    /// The row on which the clause is evaluated, and whether it reads each slot. The other slots stay NULL.
-    input: Row,
-    is_read: Vec<bool>,
+    /// The number of slots in the row on which the clause is evaluated.
+    width: usize,
     /// The updates that are computed but not yet written.
     pending: Vec<RowUpdate>,
 }
@@ -225,14 +222,9 @@ impl<'p> DuplicateUpdate<'p> {
         if !plan.checks.is_empty() {
             assigner.slots = (0..target.table.public).map(|column| (column, column)).collect();
         }
-        let (width, mut slots) = (plan.width.max(2 * target.table.public), Vec::new());
-        plan.assignments.iter().for_each(|it| it.value.slots(&mut slots));
-        let reads_all = !assigner.are_rows_independent();
-        let is_read = Vec::from_iter((0..width).map(|slot| reads_all || slots.contains(&slot)));
         Ok(DuplicateUpdate {
             assigner,
-            input: Row::new(),
-            is_read,
+            width: plan.width,
             pending: Vec::new(),
         })
     }
@@ -273,16 +265,10 @@ impl<'p> DuplicateUpdate<'p> {
     ) -> Result<bool> {
         let old = target.decode(&found)?;
         let mut update = RowUpdate::new(found, old);
-        let (public, input) = (target.table.public, &mut self.input);
-        let all = update.old[..public].iter().chain(&values[..public]).chain(extra);
-        input.clear();
-        input.extend(
-            (all.zip(&self.is_read))
-                .map(|(value, is_read)| if *is_read { value.clone() } else { Datum::Null }),
-        );
-        input.resize(self.is_read.len(), Datum::Null);
-        target.convert_zone(&mut input[..public], &TimeZone::UTC, &target.write.eval.time_zone)?;
-        if !self.assigner.compute(cx, target, &mut update, input).await? {
+        let mut input = target.shown(&update.old)?;
+        input.extend(values[..target.table.public].iter().chain(extra).cloned());
+        input.resize(self.width.max(input.len()), Datum::Null);
+        if !self.assigner.compute(cx, target, &mut update, &mut input).await? {
             return Ok(false);
         }
         summary.last_id = id_of(&target.table, &update.new);

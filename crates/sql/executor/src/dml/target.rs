@@ -247,7 +247,7 @@ impl<'a> Target<'a> {
         self.preview(&row)
     }
 
-    pub(super) fn convert_zone(&self, row: &mut [Datum], from: &TimeZone, to: &TimeZone) -> Result<()> {
+    fn convert_zone(&self, row: &mut [Datum], from: &TimeZone, to: &TimeZone) -> Result<()> {
         if !self.table.has_timestamps {
             return Ok(());
         }
