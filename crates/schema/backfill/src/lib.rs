@@ -100,5 +100,5 @@ pub use finish_task::FinishKind;
 pub use import::{ImportDiagnostics, ImportPart, ImportRowSample, ImportRowSink, READING_BYTES, RowSource};
 pub use plan::file_groups;
 pub use reconcile::Reconciler;
-pub use scan_plan::{MAX_SHARED_RANGES, occupied_range};
+pub use scan_plan::MAX_SHARED_RANGES;
 pub use totals::{BackfillTotals, FinishTotals, IndexTotals};

@@ -4,12 +4,10 @@
 //! them, and then to cut them into ranges. Both happen page by page. If everything fits in one page, it is
 //! read only once. Small partitions share a subtask.
 
-use ilmenite_alter::DdlError;
 use ilmenite_catalog::{IndexId, TableId};
 use ilmenite_codec::{index_range, record_range};
-use ilmenite_sort::key_successor;
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Timestamp};
-use ilmenite_table::{SizedKeyRange, split_range_by_size};
+use ilmenite_table::{SizedKeyRange, occupied_range, split_range_by_size};
 use ilmenite_task::{GatherInput, PAGE_SUBTASKS, TaskError};
 use serde::{Deserialize, Serialize};
 
@@ -185,7 +183,10 @@ impl ScanPlanner<'_> {
                         is_whole: true,
                     }));
                 }
-                match occupied_range(self.store, &all, self.ts).await? {
+                match occupied_range(self.store, &all, self.ts)
+                    .await
+                    .map_err(store_error)?
+                {
                     Some(occupied) => occupied,
                     None => return Ok(None),
                 }
@@ -363,33 +364,5 @@ fn rows_planner<'a>(store: &'a StoreRef, meta: &BuildMeta, slots: u32) -> ScanPl
         trims_to_occupied_range: true,
         rows: meta.rows,
         slots,
-    }
-}
-
-/// Returns the smallest subrange of `all` that contains every key visible at `ts`, or `None` if there are no
-/// keys.
-pub async fn occupied_range(
-    store: &StoreRef,
-    all: &KeyRange,
-    ts: Timestamp,
-) -> Result<Option<KeyRange>, TaskError> {
-    let mut ends = Vec::new();
-    for reverse in [false, true] {
-        let options = ScanOptions {
-            reverse,
-            key_only: true,
-            limit: 1,
-            ..Default::default()
-        };
-        let mut scan = store.scan(all.clone(), ts, options).map_err(store_error)?;
-        let mut batch = KvBatch::new();
-        if scan.next_batch(&mut batch).await.map_err(store_error)? && !batch.is_empty() {
-            ends.push(batch.key(0).to_vec());
-        }
-    }
-    match &ends[..] {
-        [] => Ok(None),
-        [first, last] => Ok(Some(KeyRange::new(first.clone(), key_successor(last)))),
-        _ => Err(DdlError::bug("forward and reverse scans disagree on whether a key range is empty").into()),
     }
 }

@@ -127,7 +127,10 @@ pub use partition::{
     is_allowed_in_column_list,
 };
 pub use projection::Projection;
-pub use ranges::{SizedKeyRange, part_bytes, split_range, split_range_by_size, whole_tables};
+pub use ranges::{
+    SizedKeyRange, evenly_spaced_keys, occupied_range, part_bytes, split_evenly, split_range,
+    split_range_by_size, whole_tables,
+};
 pub use referential_actions::{ChildAction, cascade_order, is_char, referenced_columns, without_padding};
 pub use repartition_copier::{RepartitionCopier, ranges_only_in};
 pub use retained::{
@@ -147,5 +150,5 @@ pub use type_change::{
 pub use unique_key_notes::{all_notes, append_note_prefix, note_owner, note_range, split_note};
 pub use writer::{
     ChildRowKeys, ChildRowSearch, EncodedChanges, EncodingNeeds, Orphan, OrphanRowFinder, TableWriter,
-    foreign_key_layout, moving_column,
+    changes_unique_key, foreign_key_layout, moving_column,
 };

@@ -44,7 +44,7 @@ pub use foreign_key::foreign_key_layout;
 pub use orphans::{Orphan, OrphanRowFinder};
 use row_size::RowSizeEstimate;
 use row_write::RowChangeWriter;
-pub use update_scope::moving_column;
+pub use update_scope::{changes_unique_key, moving_column};
 
 /// The maximum size of the rows in a batch for a table with an index of terms, in bytes. Their entries can be
 /// tens of times larger, and must stay below `MAX_BATCH_BYTES`.

@@ -1,13 +1,12 @@
 //! Samples and counts a table's rows for a build estimate.
 
 use bytes::Bytes;
-use ilmenite_alter::{DdlError, Result};
-use ilmenite_backfill::occupied_range;
+use ilmenite_alter::Result;
 use ilmenite_catalog::{IndexId, IndexInfo, TableInfo};
 use ilmenite_codec::key::{decode_record_handle, decode_table_id, record_range};
 use ilmenite_sort::key_successor;
 use ilmenite_store::{KeyRange, KvBatch, Region, ScanOptions, Timestamp};
-use ilmenite_table::{IndexCodec, RepartitionCopier, RowExtender};
+use ilmenite_table::{IndexCodec, RepartitionCopier, RowExtender, evenly_spaced_keys, occupied_range};
 
 use super::Estimator;
 
@@ -108,15 +107,10 @@ impl Estimator<'_> {
             if positions == 0 {
                 continue;
             }
-            let occupied = occupied_range(self.store, &region.range, ts).await;
-            let Some(mut rest) = occupied.map_err(|e| DdlError::Internal {
-                class: e.class,
-                message: e.message,
-            })?
-            else {
+            let Some(mut rest) = occupied_range(self.store, &region.range, ts).await? else {
                 continue;
             };
-            for position in evenly_spaced_keys(&rest, positions) {
+            for position in std::iter::once(rest.start.clone()).chain(evenly_spaced_keys(&rest, positions)) {
                 rest.start = rest.start.max(position);
                 if rest.is_empty() {
                     break;
@@ -155,28 +149,6 @@ impl Estimator<'_> {
         }
         Ok((rows, last))
     }
-}
-
-/// Returns `positions` evenly spaced keys in the range, treating keys as big-endian numbers.
-fn evenly_spaced_keys(range: &KeyRange, positions: u64) -> Vec<Bytes> {
-    let (first, last) = (&range.start[..], &range.end[..]);
-    let common = first.iter().zip(last).take_while(|(a, b)| a == b).count();
-    let number = |key: &[u8]| {
-        let mut bytes = [0; 8];
-        let rest = &key[common..];
-        let len = rest.len().min(8);
-        bytes[..len].copy_from_slice(&rest[..len]);
-        u64::from_be_bytes(bytes)
-    };
-    let (from, to) = (number(first), number(last));
-    let key = |position: u64| {
-        let offset = u128::from(to.saturating_sub(from)) * u128::from(position) / u128::from(positions);
-        let number = (from + offset as u64).to_be_bytes();
-        Bytes::from([&first[..common], &number].concat())
-    };
-    std::iter::once(range.start.clone())
-        .chain((1..positions).map(key))
-        .collect()
 }
 
 /// The index entries generated from a sample of rows. `entries` has one element per index, followed by one
@@ -333,27 +305,5 @@ mod tests {
         // The batches have 10 and 30 bytes per row, so the mean is 20 and its standard error is 10.
         assert_eq!(error(&[(10, 100), (20, 400)]), 1.0);
         assert_eq!(error(&[(10, 0), (20, 0)]), 0.0);
-    }
-
-    #[test]
-    fn sample_positions_are_evenly_spaced_over_the_key_range() {
-        let key = |id: u64| [b"t1_r", &id.to_be_bytes()[..]].concat();
-        let range = KeyRange::new(key(1_000), key(2_000));
-        let places = evenly_spaced_keys(&range, 4);
-        assert_eq!(places[0], range.start);
-        for (place, id) in places.iter().zip([1_000, 1_250, 1_500, 1_750]) {
-            // A sampling position may have more bytes than a row key, in which case it sorts just after that
-            // key.
-            assert!(
-                place[..] >= key(id)[..] && place[..] < key(id + 1)[..],
-                "{place:?} for {id}"
-            );
-        }
-        let one = KeyRange::new(key(5), key_successor(&key(5)));
-        assert!(
-            evenly_spaced_keys(&one, 3)
-                .iter()
-                .all(|place| *place >= one.start)
-        );
     }
 }

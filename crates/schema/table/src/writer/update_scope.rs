@@ -1,6 +1,6 @@
 //! Determines the `PartialUpdate` for the assigned columns of a table.
 
-use ilmenite_catalog::{ColumnInfo, IndexInfo, TableRef};
+use ilmenite_catalog::{ColumnInfo, IndexInfo, TableInfo, TableRef};
 use ilmenite_codec::RowDecoder;
 
 use super::TableWriter;
@@ -28,6 +28,25 @@ pub fn moving_column<'t>(table: &'t TableRef, assigned: &[usize]) -> Result<Opti
         .find(|column| assigned.contains(&column.offset) || (column.is_generated() && !assigned.is_empty())))
 }
 
+/// Returns whether assignments to the columns at these positions can change the entries of a unique index.
+pub fn changes_unique_key(table: &TableInfo, assigned: &[usize]) -> bool {
+    table
+        .maintained_indexes()
+        .any(|index| index.unique && affects_index(table, assigned, index))
+}
+
+fn affects_column(table: &TableInfo, assigned: &[usize], at: usize) -> bool {
+    assigned.contains(&at) || table.columns[at].is_generated()
+}
+
+fn affects_index(table: &TableInfo, assigned: &[usize], index: &IndexInfo) -> bool {
+    !index.condition.is_empty()
+        || index
+            .columns
+            .iter()
+            .any(|part| affects_column(table, assigned, part.offset))
+}
+
 impl PartialUpdate {
     /// Returns `None` if rows must be written whole, because they can move or because a job is changing the table.
     pub(crate) fn new(writer: &TableWriter, assigned: &[usize]) -> Result<Option<PartialUpdate>> {
@@ -42,10 +61,8 @@ impl PartialUpdate {
         if is_changing || moving_column(table, assigned)?.is_some() {
             return Ok(None);
         }
-        let is_written = |at: usize| assigned.contains(&at) || table.columns[at].is_generated();
-        let is_affected = |index: &IndexInfo| {
-            !index.condition.is_empty() || index.columns.iter().any(|part| is_written(part.offset))
-        };
+        let is_written = |at: usize| affects_column(table, assigned, at);
+        let is_affected = |index: &IndexInfo| affects_index(table, assigned, index);
         let indexes = writer
             .indexes
             .iter()

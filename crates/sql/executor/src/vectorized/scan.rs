@@ -10,7 +10,7 @@ use ilmenite_expr::vectorized::{Batch, rows_where};
 use ilmenite_expr::{EvalContext, Expr};
 use ilmenite_plan::{AccessPath, EntryReader, Node, Pushdown, Reduction, Slot, TableScan};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Timestamp};
-use ilmenite_table::live_scan_options;
+use ilmenite_table::{live_scan_options, split_evenly};
 use ilmenite_types::column::{ChunkRowIndex, NO_ROW};
 use ilmenite_types::{Column, Datum};
 
@@ -21,7 +21,7 @@ use crate::index_intersection::IntersectedRowKeys;
 use crate::profile::{OperatorCounters, operator_of};
 use crate::pushdown::row_keys;
 use crate::read_tracking::ReadTracker;
-use crate::runtime::{ReadView, Runtime};
+use crate::runtime::Runtime;
 use crate::scan::{FetchSize, TableAccess, first_pairs};
 use crate::statement::StatementContext;
 
@@ -190,7 +190,8 @@ impl TableSource {
                     start: region.range.start.max(range.start.clone()),
                     end: earlier(region.range.end, range.end.clone()),
                 };
-                cut(rt.snapshot(), region, count, &mut morsels).await?;
+                let view = rt.snapshot();
+                morsels.extend(split_evenly(view.store, region, view.ts, count).await?);
             }
         }
         Ok(morsels)
@@ -523,71 +524,5 @@ fn earlier(a: Bytes, b: Bytes) -> Bytes {
         (true, _) => b,
         (_, true) => a,
         _ => a.min(b),
-    }
-}
-
-/// Splits a storage region into `count` morsels (units of parallel work). Each covers an equal part of the
-/// key space between the region's first and last existing keys, regardless of how the keys are distributed.
-async fn cut(view: ReadView<'_>, region: KeyRange, count: u64, morsels: &mut Vec<KeyRange>) -> Result<()> {
-    let mut ends = Vec::new();
-    if count > 1 {
-        for reverse in [false, true] {
-            let options = ScanOptions {
-                reverse,
-                key_only: true,
-                limit: 1,
-                ..ScanOptions::default()
-            };
-            let mut batch = KvBatch::new();
-            let mut scan = view.store.scan(region.clone(), view.ts, options)?;
-            if scan.next_batch(&mut batch).await? {
-                ends.extend(batch.iter().next().map(|(key, _)| Bytes::copy_from_slice(key)));
-            }
-        }
-    }
-    let mut start = region.start.clone();
-    if let [first, last] = &ends[..] {
-        for at in cuts(first, last, count) {
-            if at > start {
-                morsels.push(KeyRange::new(start, at.clone()));
-                start = at;
-            }
-        }
-    }
-    morsels.push(KeyRange::new(start, region.end));
-    Ok(())
-}
-
-/// Returns the keys that split the range from `first` to `last` into `count` equal parts. Interpolates on the
-/// eight bytes after the common prefix, read as an integer.
-fn cuts(first: &[u8], last: &[u8], count: u64) -> Vec<Bytes> {
-    let common = first.iter().zip(last).take_while(|(a, b)| a == b).count();
-    let number = |key: &[u8]| {
-        let mut bytes = [0; 8];
-        let rest = key[common..].iter().take(8);
-        bytes.iter_mut().zip(rest).for_each(|(to, from)| *to = *from);
-        u128::from(u64::from_be_bytes(bytes))
-    };
-    let (low, high) = (number(first), number(last));
-    let cut = |nth: u64| {
-        let at = low + (high - low) * u128::from(nth) / u128::from(count);
-        Bytes::from([&first[..common], &(at as u64).to_be_bytes()[..]].concat())
-    };
-    (1..count).map(cut).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::cuts;
-
-    #[test]
-    fn split_keys_are_evenly_spaced_and_ordered() {
-        let key = |n: u64| [b"t1_r".as_slice(), &n.to_be_bytes()].concat();
-        // An interpolated split key is longer than a record key, so it sorts between two record keys. Compare
-        // only as many leading bytes as a record key has.
-        let cuts = cuts(&key(0), &key(1000), 4);
-        let keys: Vec<&[u8]> = cuts.iter().map(|cut| &cut[..12]).collect();
-        assert_eq!(keys, [key(250), key(500), key(750)]);
-        assert!(super::cuts(b"a", b"a", 2).iter().all(|cut| cut.starts_with(b"a")));
     }
 }
