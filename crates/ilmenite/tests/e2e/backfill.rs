@@ -144,12 +144,19 @@ async fn limit_counts_the_rows_that_a_batch_reads(conn: &mut Conn) {
         (format!("id IN ({points})"), 100),
     ] {
         // A slow machine makes the batches smaller, so only a limit of 1 gives a tight upper bound.
-        for limit in [10, 1] {
-            run(conn, "UPDATE t SET n = 0").await;
+        for (limit, workers, lanes) in [(10, 1, 0), (1, 1, 0), (1, 4, 64)] {
+            run(
+                conn,
+                &format!("UPDATE t SET n = 0; SET tidb_ddl_reorg_worker_cnt = {workers}"),
+            )
+            .await;
             let batch = format!("BATCH LIMIT {limit} UPDATE t SET n = n + 1 WHERE {condition}");
             let batches: u64 = rows(conn, &batch).await[0][0].parse().unwrap();
-            // Each partition can end with an empty batch.
-            assert!((read / limit..=read + 2).contains(&batches), "{batch}: {batches}");
+            // Each partition and each lane can end with an empty batch.
+            assert!(
+                (read / limit..=read + 2 + lanes).contains(&batches),
+                "{batch}: {batches}"
+            );
             let wrong = format!("SELECT COUNT(*) FROM t WHERE n <> ({condition})");
             assert_eq!(number(conn, &wrong).await, 0, "{batch}");
         }
@@ -320,6 +327,11 @@ async fn blocked_backfill(
     run(conn, "SET ilmenite_ddl_async = ON").await;
     let job = number(conn, &format!("BATCH LIMIT 20 {statement}")).await;
     run(conn, "SET ilmenite_ddl_async = OFF").await;
+    wait_for_blocker(conn, job).await;
+    job
+}
+
+pub(crate) async fn wait_for_blocker(conn: &mut Conn, job: i64) {
     let blockers = format!("SELECT COUNT(*) FROM information_schema.ddl_blockers WHERE JOB_ID = {job}");
     let waiting = async {
         while number(conn, &blockers).await == 0 {
@@ -327,7 +339,6 @@ async fn blocked_backfill(
         }
     };
     crate::support::within(120, "the blocker", waiting).await;
-    job
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -407,7 +418,7 @@ async fn rows_that_move_or_are_exchanged_fail_a_backfill() {
         let text = format!("BATCH LIMIT 20 {multiply}");
         run(other, "BEGIN; SELECT * FROM r WHERE id = 100 FOR UPDATE").await;
         let id = submit(conn, change, &text).await;
-        job::wait_for(conn, id, 120, "the locked row", |job| job.row_count == 99).await;
+        wait_for_blocker(conn, id).await;
         control(conn, "PAUSE", id).await;
         job::wait_for(conn, id, 120, "the pause", |job| job.state == "paused").await;
         run(other, &format!("ROLLBACK; {change}")).await;

@@ -10,6 +10,7 @@
 mod administration;
 mod apply;
 mod backfill;
+mod backfill_lanes;
 mod backup;
 mod check;
 mod clients;

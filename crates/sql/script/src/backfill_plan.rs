@@ -20,7 +20,7 @@ use ilmenite_planner::PlanMode;
 use ilmenite_session::SessionContext;
 use ilmenite_session::statement::{StatementTables, eval_context, plan};
 use ilmenite_store::KeyRange;
-use ilmenite_table::{moving_column, referenced_columns};
+use ilmenite_table::{changes_unique_key, moving_column, referenced_columns};
 use ilmenite_types::{FieldFlags, FieldType};
 
 use crate::refused;
@@ -38,6 +38,8 @@ pub struct BackfillPlan {
     /// The types of an INSERT's query, in which its selection is stored.
     pub(crate) source_types: Vec<FieldType>,
     pub(crate) calls_functions: bool,
+    /// Whether the change of a row neither affects nor depends on that of another, so that ranges can run concurrently.
+    pub(crate) has_independent_rows: bool,
     uses_temporary_table: bool,
 }
 
@@ -139,6 +141,30 @@ fn cascades_back(view: &SchemaView, table: &TableRef, assigned: &[usize]) -> boo
         }
     }
     false
+}
+
+/// Implements `BackfillPlan::has_independent_rows` for a change of `table`, which is a deletion if no column is `assigned`.
+fn has_independent_rows(planned: &PlannedStatement, table: &TableRef, assigned: &[usize]) -> bool {
+    let mut has_effect = planned.assigned_values().into_iter().any(PlannedExpr::has_effect);
+    if let Some(rows) = planned.input() {
+        visit(rows, &mut |node| {
+            has_effect |= node.exprs().into_iter().any(PlannedExpr::has_effect)
+        });
+    }
+    if has_effect || planned.calls_stored_functions() || !table.triggers.is_empty() {
+        return false;
+    }
+    if table.foreign_keys.relatives().any(|id| id == table.id) {
+        return false;
+    }
+    let mut references = table.foreign_keys.referred_by.iter();
+    if assigned.is_empty() {
+        // Two parents can have the same child or grandchild.
+        return !references.any(|key| key.on_delete.changes_rows());
+    }
+    // Whether a new unique value is free can depend on the earlier rows.
+    !changes_unique_key(table, assigned)
+        && !references.any(|key| referenced_columns(table, key).any(|at| assigned.contains(&at)))
 }
 
 /// Returns whether the search for a statement's rows could have another result or an effect if it is repeated.
@@ -271,7 +297,11 @@ impl BackfillPlan {
             ));
         }
         match BackfillPlan::of_table(ctx, statement, &whole, target) {
-            Ok(plan) => plan.with_access(ctx, &whole).await,
+            Ok(mut plan) => {
+                plan.has_independent_rows =
+                    !plan.uses_temporary_table && has_independent_rows(&whole, &target.info, &assigned);
+                plan.with_access(ctx, &whole).await
+            }
             refusal => Ok(refusal),
         }
     }
@@ -295,6 +325,7 @@ impl BackfillPlan {
             ranges: Vec::new(),
             source_types: Vec::new(),
             calls_functions: whole.calls_stored_functions(),
+            has_independent_rows: false,
             uses_temporary_table: scans_of(whole)
                 .iter()
                 .any(|scan| ctx.temp_tables.has(scan.table.id)),

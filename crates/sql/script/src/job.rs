@@ -1,13 +1,15 @@
 //! Continues a script job from its checkpoint.
 //!
 //! `file` runs the statements of a file, `backfill` the batches of one statement, and `rollback` reverts the journal.
-//! `blockers` reports the transactions for which any of them waits.
+//! `lanes` spreads a backfill or its revert over further sessions, and `blockers` reports the transactions for which a job waits.
 
 mod backfill;
 mod batch_commit;
 mod batch_size;
 mod blockers;
+mod cursor;
 mod file;
+mod lanes;
 mod rollback;
 
 use std::ops::DerefMut;
@@ -18,7 +20,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use ilmenite_alter::JobSettings;
 use ilmenite_boxed_async::boxed_async;
-use ilmenite_ddl::{ScriptState, ScriptTask};
+use ilmenite_ddl::{OpenLanes, ScriptState, ScriptTask};
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_parser::{ParsedStatement, Statement, Statements};
 use ilmenite_session::journal::{JournalRecorder, SavedSession};
@@ -28,8 +30,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::backfill_plan::BackfillPlan;
 use crate::source::parse_source;
-use backfill::BackfillCursor;
+use cursor::BackfillCursor;
 use file::FilePosition;
+use lanes::{LANE_LOCK_WAIT, LaneStatement};
 
 const CONFLICT_PAUSE: Duration = Duration::from_millis(20);
 
@@ -74,6 +77,19 @@ struct Checkpoint {
     has_temporary_tables: bool,
     file: FilePosition,
     backfill: Option<BackfillCursor>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lane_statement: Option<LaneStatement>,
+}
+
+impl Checkpoint {
+    fn of(state: &ScriptState) -> Result<Checkpoint> {
+        serde_json::from_str(&state.checkpoint)
+            .map_err(|error| Error::bug(format!("cannot read a job's checkpoint: {error}")))
+    }
+
+    fn encode(&self) -> Result<String> {
+        serde_json::to_string(self).map_err(|error| Error::bug(error.to_string()))
+    }
 }
 
 struct Runner {
@@ -107,11 +123,11 @@ fn failpoint(name: &'static str) -> Result<()> {
 /// Implements `JobHost::run_script`.
 pub async fn run(mut session: Box<dyn JobSession>, task: ScriptTask) -> Result<()> {
     let (submitter, text) = parse_source(&task.source)?;
-    let state = task.journal.open().await?.head.state;
+    let head = task.journal.open().await?.head;
+    let (state, open_lanes) = (head.state, head.open_lanes);
     let checkpoint = match state.checkpoint.is_empty() || task.reverts {
         true => Checkpoint::default(),
-        false => serde_json::from_str(&state.checkpoint)
-            .map_err(|error| Error::bug(format!("cannot read a job's checkpoint: {error}")))?,
+        false => Checkpoint::of(&state)?,
     };
     let saved = checkpoint.session.clone().unwrap_or(submitter);
     saved.restore(&mut session)?;
@@ -125,7 +141,7 @@ pub async fn run(mut session: Box<dyn JobSession>, task: ScriptTask) -> Result<(
         checkpoint,
     };
     let result = {
-        let mut work = pin!(runner.work(&saved, &text));
+        let mut work = pin!(runner.work(&saved, &text, open_lanes));
         tokio::select! {
             biased;
             result = &mut work => result,
@@ -142,15 +158,30 @@ pub async fn run(mut session: Box<dyn JobSession>, task: ScriptTask) -> Result<(
 }
 
 impl Runner {
-    async fn work(&mut self, saved: &SavedSession, text: &Bytes) -> Result<()> {
+    async fn work(
+        &mut self,
+        saved: &SavedSession,
+        text: &Bytes,
+        open_lanes: Option<OpenLanes>,
+    ) -> Result<()> {
         // The job's session never waits for a client.
         self.session.vars.set_by_name("autocommit", "ON");
-        if self.task.reverts {
-            // A rollback needs no account, because it only takes back what the account has done.
+        if let Some(open) = open_lanes.filter(|_| !self.task.runs_lanes) {
+            Box::pin(self.close_lanes(open)).await?;
+        }
+        // A rollback needs no account, because it only takes back what the account has done.
+        if !self.task.reverts {
+            self.session.log_in_as(saved)?;
+            self.session.txn.recorder = Some(JournalRecorder::new(self.task.journal.clone()));
+        }
+        if self.task.runs_lanes {
+            return match open_lanes {
+                Some(open) => Box::pin(self.run_lanes(open)).await,
+                None => Ok(()),
+            };
+        } else if self.task.reverts {
             return Box::pin(self.revert_all()).await;
         }
-        self.session.log_in_as(saved)?;
-        self.session.txn.recorder = Some(JournalRecorder::new(self.task.journal.clone()));
         for (name, text) in self.checkpoint.prepared.clone() {
             self.session.prepare(&name, &text).await?;
         }
@@ -181,7 +212,7 @@ impl Runner {
             .checkpoint
             .backfill
             .as_ref()
-            .map_or_else(|| self.statement_time(), BackfillCursor::now_micros);
+            .map_or_else(|| self.statement_time(), |cursor| cursor.now_micros);
         self.session.vars.for_batch(now_micros as f64 / 1e6, true);
         let planned = plan(&mut **self.session).await;
         self.session.vars = own;
@@ -221,11 +252,14 @@ impl Runner {
 
     /// Pauses after a lock conflict. Fails with `conflict` once the conflicts have outlasted `lock_wait_timeout`.
     async fn wait_to_retry(&self, since: &mut Option<Instant>, conflict: Error) -> Result<()> {
-        let limit = self
-            .task
-            .job
-            .lock_wait_seconds
-            .map_or(Duration::MAX, Duration::from_secs);
+        let limit = match self.task.runs_lanes {
+            true => LANE_LOCK_WAIT,
+            false => self
+                .task
+                .job
+                .lock_wait_seconds
+                .map_or(Duration::MAX, Duration::from_secs),
+        };
         if since.get_or_insert_with(Instant::now).elapsed() > limit {
             return Err(conflict.with_class(ilmenite_base::ErrorClass::User));
         }
@@ -287,8 +321,7 @@ impl Runner {
             checkpoint.has_temporary_tables = !ctx.temp_tables.tables.is_empty();
             checkpoint.prepared = prepared;
         }
-        state.checkpoint =
-            serde_json::to_string(checkpoint).map_err(|error| Error::bug(error.to_string()))?;
+        state.checkpoint = checkpoint.encode()?;
         Ok(state)
     }
 

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
+use ilmenite_alter::JobId;
 use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{CallHandler, CallResponse, NodeInfo, NodeRole, TableId};
 use ilmenite_error::{Error, Result, WarningLevel, code};
@@ -11,6 +12,7 @@ use ilmenite_executor::StopReason;
 use ilmenite_plan::Privilege;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
 
 use crate::connection_ids::ConnectionIds;
 use crate::context::SessionContext;
@@ -55,6 +57,8 @@ pub enum NodeRequest {
     SupersedeDumps(DumpClient),
     /// Requests the key of a stored secret.
     SecretKey(KeyRequest),
+    /// Asks the node to work on the open lanes of a job. It responds immediately.
+    RunLanes(JobId),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -126,8 +130,28 @@ impl NodeServices {
                 self.supersede_dumps(&client);
                 serde_json::to_string(&())
             }
+            NodeRequest::RunLanes(job) => {
+                let ddl = self.ddl.clone();
+                tokio::spawn(async move {
+                    if let Err(error) = ddl.run_lanes(job, &CancellationToken::new()).await {
+                        tracing::warn!(job, %error, "cannot take part in a backfill");
+                    }
+                });
+                serde_json::to_string(&())
+            }
         }
         .ok()
+    }
+
+    /// Asks the other SQL nodes of a service scope to work on the open lanes of `job`. An empty scope has all nodes.
+    pub async fn offer_lanes(&self, job: JobId, scope: &str) -> Result<()> {
+        if self.store.exclusive() {
+            return Ok(());
+        }
+        let mut nodes = self.catalog.live_nodes().await?;
+        nodes.retain(|node| node.role == NodeRole::Sql && node.id != self.catalog.node_id());
+        nodes.retain(|node| scope.is_empty() || node.service_scope == scope);
+        self.ask(&nodes, &NodeRequest::RunLanes(job)).await.map(drop)
     }
 
     pub fn users_of(&self, tables: &[TableId]) -> Vec<TableUser> {

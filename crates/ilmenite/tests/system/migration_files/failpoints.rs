@@ -12,7 +12,8 @@ use super::generator::{complete_result, connect, finish_jobs, restart};
 use crate::support::migration_files::{assert_same, contents, control, history};
 use crate::support::{Server, number};
 
-const STATEMENTS: [&str; 5] = [
+const STATEMENTS: [&str; 6] = [
+    "BATCH LIMIT 140 UPDATE p SET d = d + 1",
     "BATCH LIMIT 700 UPDATE p SET n = n + 1",
     "ALTER TABLE r ADD z INT",
     "BATCH LIMIT 20 DELETE FROM p WHERE id NOT IN (SELECT p + 10 FROM c) AND id < 60",
@@ -20,11 +21,12 @@ const STATEMENTS: [&str; 5] = [
     "UPDATE r SET v = v * 2, z = v",
 ];
 /// The failpoints, each with the number of its first passes that are disturbed.
-const POINTS: [(&str, u32); 4] = [
-    ("script::checkpoint::before", 18),
-    ("script::checkpoint::after", 18),
+const POINTS: [(&str, u32); 5] = [
+    ("script::checkpoint::before", 30),
+    ("script::checkpoint::after", 30),
     ("script::selection::before", 2),
-    ("script::revert::before", 14),
+    ("script::revert::before", 26),
+    ("script::lanes::close", 1),
 ];
 const ACTIONS: [&str; 3] = ["panic", "return(transient)", "return(permanent)"];
 

@@ -25,6 +25,11 @@ pub(super) const STEPS: &[&[&str]] = &[
     ],
     &["UPDATE p SET n = n + 1"],
     &["BATCH LIMIT 300 UPDATE p SET n = n * 2, d = d + 1 WHERE id % 3 = 0"],
+    &["BATCH LIMIT 40 UPDATE p SET n = n + id WHERE id % 4 > 0"],
+    &[
+        "BATCH LIMIT 3 UPDATE r JOIN p USING (id) SET v = v + n",
+        "BATCH LIMIT 2 DELETE FROM h WHERE id % 3 = 0",
+    ],
     &["DELETE FROM p WHERE id % 5 = 1"],
     &["ALTER TABLE p DROP old"],
     &["ALTER TABLE p MODIFY d DECIMAL(6,1)"],

@@ -14,6 +14,7 @@ use ilmenite_store::{Check, KeyRange, Precondition, ScanOptions, StoreRef, Times
 use serde::{Deserialize, Serialize};
 
 use super::entry::{JobStep, JournalEntry, RowChanges, TableVersion, version_of};
+use super::lanes::{Lane, LaneGroup, OpenLanes};
 
 const HEAD_PREFIX: &[u8] = b"i/ddl/journal/head/";
 const BODY_PREFIX: &[u8] = b"i/ddl/journal/body/";
@@ -27,7 +28,8 @@ const KNOWN_DEFINITIONS: usize = 8;
 #[serde(default)]
 pub struct JournalHead {
     /// The start of the run that may write the journal.
-    run: Timestamp,
+    pub(crate) run: Timestamp,
+    /// The number that follows the last entry's.
     pub entries: u64,
     /// The jobs among the entries, each with its entry's number.
     pub steps: Vec<(u64, JobId)>,
@@ -44,17 +46,22 @@ pub struct JournalHead {
     pub first_unchecked: Option<u64>,
     /// Whether a step has dropped, truncated or renamed a table, so that a new table may have taken its place.
     pub has_removed_tables: bool,
+    pub(super) lane_groups: Vec<LaneGroup>,
+    pub open_lanes: Option<OpenLanes>,
+    pub lane: Lane,
 }
 
 impl JournalHead {
     /// Returns whether a rollback or an undo has reverted something, but not everything.
     pub(crate) fn is_partly_reverted(&self) -> bool {
-        let has_begun = self.state.entries_to_revert > self.entries || self.reversed_statements > 0;
+        let has_begun = self.state.entries_to_revert > self.entry_count()
+            || self.reversed_statements > 0
+            || self.open_lanes.is_some();
         has_begun && !self.is_empty()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.entries == 0 && self.conflicts == 0
+        self.entries == 0 && self.conflicts == 0 && self.open_lanes.is_none()
     }
 
     /// Records the value of `foreign_key_checks` for the next entry.
@@ -108,6 +115,10 @@ struct SkippedRows(Vec<SkippedRow>);
 
 json_codec!(SkippedRows);
 
+pub(super) fn head_key(job: JobId) -> Bytes {
+    prefixed_key(HEAD_PREFIX, job)
+}
+
 pub(super) fn body_key(job: JobId, kind: u8, numbers: &[u64]) -> Bytes {
     let mut key = [&prefixed_key(BODY_PREFIX, job)[..], &[kind]].concat();
     key.extend(numbers.iter().flat_map(|number| number.to_be_bytes()));
@@ -132,18 +143,14 @@ async fn read_entry(store: &StoreRef, job: JobId, number: u64) -> Result<Journal
 }
 
 pub(crate) fn create_journal(txn: &mut Transaction, job: JobId) -> Result<()> {
-    Ok(txn.put(
-        prefixed_key(HEAD_PREFIX, job),
-        encode(&JournalHead::default())?,
-        Check::None,
-    )?)
+    Ok(txn.put(head_key(job), encode(&JournalHead::default())?, Check::None)?)
 }
 
 pub(crate) async fn journal_head(
     store: &StoreRef,
     job: JobId,
 ) -> Result<Option<StoredMetadataRow<JournalHead>>> {
-    Ok(rows::read(store, prefixed_key(HEAD_PREFIX, job)).await?)
+    Ok(rows::read(store, head_key(job)).await?)
 }
 
 /// Returns the jobs that have a journal.
@@ -169,16 +176,17 @@ pub(crate) async fn remove_journal(store: &StoreRef, catalog: &Catalog, job: Job
         .delete_range(KeyRange::prefix(&prefixed_key(BODY_PREFIX, job)))
         .await?;
     let mut txn = Transaction::begin(store, TxnMode::Optimistic).await?;
-    txn.delete(prefixed_key(HEAD_PREFIX, job), Check::None)?;
+    txn.delete(head_key(job), Check::None)?;
     txn.commit(catalog.commit_options()?).await?;
     Ok(())
 }
 
-/// A run's access to its journal.
+/// A run's access to its journal, or to one of its lanes.
 #[derive(Clone)]
 pub struct Journal {
     pub(super) store: StoreRef,
     pub run: ScriptRun,
+    pub(super) head_key: Bytes,
 }
 
 /// A change to a journal, which `finish` completes.
@@ -197,15 +205,15 @@ impl Journal {
         Journal {
             store: store.clone(),
             run,
+            head_key: head_key(run.journal),
         }
     }
 
     async fn read_head(&self) -> Result<JournalWrite> {
-        let job = self.run.journal;
-        let stored = journal_head(&self.store, job)
+        let stored = rows::read(&self.store, self.head_key.clone())
             .await?
             .ok_or_else(|| DdlError::CannotUndo {
-                id: job,
+                id: self.run.journal,
                 reason: "its undo window has ended".into(),
             })?;
         Ok(self.write_after(stored.unchanged(), stored.value))
@@ -224,7 +232,7 @@ impl Journal {
     /// Begins a change that can commit only after the one that has produced `head`.
     pub fn open_after(&self, head: &JournalHead) -> Result<JournalWrite> {
         let stored = Precondition {
-            key: prefixed_key(HEAD_PREFIX, self.run.journal),
+            key: self.head_key.clone(),
             value: Some(encode(head)?),
         };
         Ok(self.write_after(stored, head.clone()))
@@ -344,12 +352,13 @@ impl JournalWrite {
             .entries
             .checked_sub(1)
             .ok_or_else(|| DdlError::bug("a journal is empty"))?;
-        head.first_unchecked.take_if(|number| *number == head.entries);
         head.steps.pop_if(|(number, _)| *number == head.entries);
         (head.reversing_job, head.reversed_statements) = (None, 0);
         for key in entry_keys(self.job, head.entries) {
             txn.delete(key, Check::None)?;
         }
+        head.skip_gap();
+        head.first_unchecked.take_if(|number| *number >= head.entries);
         Ok(())
     }
 

@@ -57,16 +57,19 @@ impl Journal {
         self.commit(catalog, add).await.map(drop)
     }
 
-    /// Returns up to `limit` items of a selection, from the key `start` on.
+    /// Returns up to `limit` items of a selection that have keys in `keys`.
     pub async fn selected(
         &self,
         snapshot: Timestamp,
-        start: &[u8],
+        keys: &KeyRange,
         limit: usize,
     ) -> Result<Vec<(Bytes, Bytes)>> {
         let prefix = self.selection_prefix(snapshot);
         let mut range = KeyRange::prefix(&prefix);
-        range.start = [&prefix[..], start].concat().into();
+        range.start = [&prefix[..], &keys.start].concat().into();
+        if !keys.end.is_empty() {
+            range.end = [&prefix[..], &keys.end].concat().into();
+        }
         let options = ScanOptions {
             limit,
             first_pairs: limit.min(1024),

@@ -8,7 +8,7 @@ use super::comments::{CommentKind, Comments};
 use crate::ddl::Ddl;
 use crate::job::{Job, JobStage, JobState};
 use crate::progress::JobProgress;
-use crate::script::{JobStep, Journal, journal_head, journal_heads, journal_steps};
+use crate::script::{JobStep, Journal, head_with_lanes, journal_heads, journal_steps};
 
 impl Ddl {
     /// Returns the jobs that the file of job `id` has submitted and that have not been reversed, oldest first.
@@ -30,9 +30,9 @@ impl Ddl {
             None => journal_heads(store).await?,
         };
         for id in ids {
-            if journal_head(store, id)
+            if head_with_lanes(store, id)
                 .await?
-                .is_some_and(|head| head.value.conflicts > 0)
+                .is_some_and(|head| head.conflicts > 0)
             {
                 let run = ScriptRun {
                     journal: id,
@@ -55,10 +55,10 @@ impl Ddl {
         {
             return Ok(None);
         }
-        let Some(stored) = journal_head(&self.worker.store, job.undoes().unwrap_or(job.id)).await? else {
+        let Some(head) = head_with_lanes(&self.worker.store, job.undoes().unwrap_or(job.id)).await? else {
             return Ok(None);
         };
-        let (entries, state) = (stored.value.entries, stored.value.state);
+        let (entries, state) = (head.entry_count(), head.state);
         let reverts = job.stage == JobStage::RollingBack || job.undoes().is_some();
         let (phase, percent, position) = match reverts {
             true => {

@@ -178,6 +178,7 @@ impl Worker {
             source,
             journal: journal.clone(),
             reverts,
+            runs_lanes: false,
             stop: interrupt.child_token(),
         };
         // The statements stop by themselves, because one that is dropped could commit without its metadata locks.
@@ -198,7 +199,7 @@ impl Worker {
         };
         let head = journal.open().await?.head;
         let has_advanced = match reverts {
-            true => head.entries < before.entries,
+            true => head.entry_count() < before.entry_count(),
             false => head.state.checkpoint != before.state.checkpoint,
         };
         match result {

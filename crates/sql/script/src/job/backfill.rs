@@ -7,81 +7,19 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use ilmenite_catalog::{TableId, TableInfo};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{BackfillBatch, BatchInput, BatchRange, PinnedTables, ScannedRows};
 use ilmenite_parser::{ParsedStatement, Statement, sql};
-use ilmenite_store::{KeyRange, KvBatch, ScanOptions, Timestamp};
+use ilmenite_store::{KeyRange, KvBatch, ScanOptions};
 use ilmenite_table::{ByteRateLimiter, RowMoves};
-use ilmenite_types::FieldType;
-use serde::{Deserialize, Serialize};
 
 use super::batch_commit::{CommittingBatch, ExecutedBatch};
 use super::batch_size::BatchSize;
+use super::cursor::{BackfillCursor, Selection, Span, cannot_continue};
 use super::{Runner, failpoint, is_lock_conflict};
 use crate::backfill_plan::{BackfillKind, BackfillPlan};
-use crate::refused;
 
-/// The position of a backfill.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct BackfillCursor {
-    /// The table's id and its highest partition id.
-    layout: (TableId, Option<TableId>),
-    /// The partitions that the table has had since the start.
-    #[serde(default)]
-    partitions: Vec<TableId>,
-    /// The table's `RowMoves::count` at the start.
-    #[serde(default)]
-    row_moves: Option<u64>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    selection: Option<Selection>,
-    /// The remaining keys of the present partition. They end with its last row at the start, so that the backfill ends
-    /// although rows arrive. With a selection, the range starts at its next item.
-    rest: KeyRange,
-    /// The end of the present partition's keys.
-    partition_end: Bytes,
-    /// The value of NOW() in all batches, in microseconds.
-    now_micros: i64,
-    scanned_rows: u64,
-    /// The job's count of changed rows before the first batch.
-    earlier_rows: u64,
-    /// The first AUTO_INCREMENT value that a batch has generated.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    first_id: Option<u64>,
-}
-
-/// The input that was stored in the journal before the first batch.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-struct Selection {
-    snapshot: Timestamp,
-    rows: u64,
-    /// See `BackfillPlan::source_types`.
-    types: Vec<FieldType>,
-}
-
-impl BackfillCursor {
-    pub(super) fn now_micros(&self) -> i64 {
-        self.now_micros
-    }
-
-    /// Fails if a schema change may have given the table's rows other keys. Adding or dropping partitions does not.
-    fn follow(&mut self, table: &TableInfo) -> Result<()> {
-        let ids = Vec::from_iter(table.physical_ids());
-        let has_new = ids.iter().max() > self.layout.1.as_ref();
-        let has_lost = self.partitions.is_empty() || !self.partitions.iter().all(|id| ids.contains(id));
-        let has_exchanged = !self.partitions.is_empty() && !ids.iter().all(|id| self.partitions.contains(id));
-        if table.id != self.layout.0 || (has_lost && (has_new || has_exchanged)) {
-            return Err(cannot_continue(format_args!(
-                "another statement has replaced or repartitioned {}",
-                table.name
-            )));
-        }
-        (self.layout.1, self.partitions) = (ids.iter().max().copied(), ids);
-        Ok(())
-    }
-}
-
-fn as_parsed(statement: &sql::Statement, original: &ParsedStatement) -> ParsedStatement {
+pub(super) fn as_parsed(statement: &sql::Statement, original: &ParsedStatement) -> ParsedStatement {
     ParsedStatement {
         statement: Statement::Query(Box::new(statement.clone())),
         warnings: Vec::new(),
@@ -111,8 +49,9 @@ impl Runner {
         {
             return Err(cannot_continue("the columns that it reads have changed"));
         }
+        Box::pin(self.backfill_in_lanes(parsed, &plan, &mut cursor, max_rows)).await?;
         let batch = as_parsed(&plan.statement, parsed);
-        self.run_batches((&batch, &plan), &mut cursor, BatchSize::new(max_rows))
+        self.run_batches((&batch, &plan), &mut cursor, &mut BatchSize::new(max_rows))
             .await?;
         self.check_no_row_moved(&cursor, &plan).await?;
         self.recorder()?.batch_plan = None;
@@ -127,11 +66,11 @@ impl Runner {
     }
 
     /// Runs the remaining batches. Each one commits while the next is executed, if it can.
-    async fn run_batches(
+    pub(super) async fn run_batches(
         &mut self,
         statement: (&ParsedStatement, &BackfillPlan),
         cursor: &mut BackfillCursor,
-        mut size: BatchSize,
+        size: &mut BatchSize,
     ) -> Result<()> {
         let (limiter, mut blocked_since) = (ByteRateLimiter::default(), None);
         // The size of the last batch, whose pause follows it because it must not hold its locks meanwhile.
@@ -201,8 +140,8 @@ impl Runner {
                     .count(),
             ),
             selection: None,
-            rest: KeyRange::default(),
-            partition_end: Bytes::new(),
+            span: Span::default(),
+            later_spans: Vec::new(),
             now_micros: self.statement_time(),
             scanned_rows: 0,
             earlier_rows: self.state.rows,
@@ -253,15 +192,27 @@ impl Runner {
         plan: &BackfillPlan,
         size: usize,
     ) -> Result<Option<BatchInput>> {
-        let Some(selection) = &cursor.selection else {
-            let has_rows = self.enter_partition(cursor, plan).await?;
-            return Ok(has_rows.then(|| BatchInput::Range(BatchRange::new(cursor.rest.clone(), size))));
-        };
-        let journal = &self.task.journal;
-        let items = journal
-            .selected(selection.snapshot, &cursor.rest.start, size)
-            .await?;
-        Ok((!items.is_empty()).then_some(BatchInput::Selected(items)))
+        loop {
+            let span = &mut cursor.span;
+            if let Some(selection) = &cursor.selection {
+                if let Some(keys) = span.clip(span.rest.clone()) {
+                    let items = self
+                        .task
+                        .journal
+                        .selected(selection.snapshot, &keys, size)
+                        .await?;
+                    if !items.is_empty() {
+                        return Ok(Some(BatchInput::Selected(items)));
+                    }
+                }
+            } else if let Some(range) = self.enter_partition(span, plan).await? {
+                return Ok(Some(BatchInput::Range(BatchRange::new(range, size))));
+            }
+            if cursor.later_spans.is_empty() {
+                return Ok(None);
+            }
+            cursor.span = cursor.later_spans.remove(0);
+        }
     }
 
     /// Returns the rows that an executed batch has read.
@@ -291,20 +242,20 @@ impl Runner {
         Ok(own + rows.iter().flatten().map(Bytes::len).sum::<usize>())
     }
 
-    /// Moves the cursor to the next partition with rows if it has no keys left. Returns `false` at the end.
-    async fn enter_partition(&mut self, cursor: &mut BackfillCursor, plan: &BackfillPlan) -> Result<bool> {
-        while cursor.rest.start >= cursor.rest.end {
-            let mut ranges = plan.ranges.iter();
-            let Some(range) =
-                ranges.find(|range| range.start >= cursor.partition_end && range.start < range.end)
-            else {
-                return Ok(false);
+    /// Returns the keys that `span` has left in its partition, after it has moved on to one with rows if necessary.
+    pub(super) async fn enter_partition(
+        &mut self,
+        span: &mut Span,
+        plan: &BackfillPlan,
+    ) -> Result<Option<KeyRange>> {
+        while span.present_range().is_none() {
+            let Some(range) = span.later_ranges(&plan.ranges).next() else {
+                break;
             };
             let end = self.end_of_rows(range.clone()).await?.unwrap_or_default();
-            (cursor.rest, cursor.partition_end) =
-                (KeyRange::new(range.start.clone(), end), range.end.clone());
+            (span.rest, span.partition_end) = (KeyRange::new(range.start, end), range.end);
         }
-        Ok(true)
+        Ok(span.present_range())
     }
 
     /// Returns the key that follows the last row in `range`, if it has one.
@@ -363,18 +314,21 @@ impl Runner {
         let snapshot = selection
             .filter(|_| plan.kind == BackfillKind::Joined)
             .map(|selection| selection.snapshot);
-        let total = selection.map_or(plan.rows, |selection| selection.rows as f64);
         let batch = BackfillBatch::new(input, snapshot);
+        let waits = size == 1 && !self.task.runs_lanes;
         let changed_rows = self
-            .execute_batch(statement, batch.clone(), next.now_micros, size == 1)
+            .execute_batch(statement, batch.clone(), next.now_micros, waits)
             .await?;
         let scanned = self.scanned_by(&batch, plan).await?;
-        (next.rest.start, next.scanned_rows) = (scanned.end, next.scanned_rows + scanned.count as u64);
-        let share = next.scanned_rows as f64 / total.max(next.scanned_rows as f64 + 1.0);
+        (next.span.rest.start, next.scanned_rows) = (scanned.end, next.scanned_rows + scanned.count as u64);
         next.first_id = next.first_id.or(self.recorder()?.generated_id);
         let replaced = || cannot_continue(format_args!("another statement has replaced {}", plan.table.name));
         let table = self.session.txn.pinned(plan.table.id).ok_or_else(replaced)?;
         next.follow(&table)?;
+        // A new trigger or key could make the result depend on the order of the lanes.
+        if self.task.runs_lanes && table.update_ts != plan.table.update_ts {
+            return Err(Error::schema_changed());
+        }
         self.check_no_row_moved(&next, plan).await?;
         let references_itself = table.foreign_keys.relatives().any(|id| id == table.id);
         let is_independent = !plan.calls_functions && table.triggers.is_empty() && !references_itself;
@@ -383,7 +337,7 @@ impl Runner {
             size,
             changed_rows,
             bytes: scanned.bytes,
-            share,
+            share: next.share(plan),
             cursor: next,
             may_overlap: is_independent && self.can_overlap_commits(),
         }))
@@ -411,8 +365,4 @@ impl Runner {
 
 fn is_too_large(error: &Error) -> bool {
     matches!(error.code, code::query_memory_exceeded | code::entry_too_large)
-}
-
-fn cannot_continue(reason: impl std::fmt::Display) -> Error {
-    refused(format!("the backfill cannot continue, because {reason}"))
 }

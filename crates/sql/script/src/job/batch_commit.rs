@@ -11,7 +11,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_executor::spawn_parallel;
 use tokio::task::JoinHandle;
 
-use super::backfill::BackfillCursor;
+use super::cursor::BackfillCursor;
 use super::{Checkpoint, Runner, failpoint};
 
 /// A batch whose statement has succeeded in the session's open transaction.

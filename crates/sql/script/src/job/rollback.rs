@@ -34,9 +34,9 @@ fn ends_with_job(head: &JournalHead) -> bool {
 impl Runner {
     pub(super) async fn revert_all(&mut self) -> Result<()> {
         let begin = |write: &mut ilmenite_ddl::JournalWrite, _: &mut _| {
-            let state = &mut write.head.state;
+            let (count, state) = (write.head.entry_count(), &mut write.head.state);
             if state.entries_to_revert == 0 {
-                (state.entries_to_revert, state.rows) = (write.head.entries, 0);
+                (state.entries_to_revert, state.rows) = (count, 0);
                 state.warnings.clear();
             }
             Ok(())
@@ -62,9 +62,10 @@ impl Runner {
         // The conflicts must have the present keys of their rows, which a schema change can alter.
         let (mut head, mut has_old_keys) = (journal.open().await?.head, true);
         let is_retry = head.entries == entries && self.task.job.undoes().is_some();
+        // The entries that reopened lanes have left are reverted here.
+        let mut reopened_from = u64::MAX;
         while head.entries > entries {
-            failpoint("script::revert::before")?;
-            self.session.begin_internal_statement(REVERTING)?;
+            self.begin_revert_step()?;
             if ends_with_job(&head)
                 && let JournalEntry::Job(step) = journal.entry(head.entries - 1).await?
             {
@@ -78,7 +79,19 @@ impl Runner {
                 },
                 false => Pass::Transaction,
             };
-            head = self.revert_rows(pass, entries, &limiter).await?;
+            if let [first, _, ..] = head.last_lanes()
+                && pass == Pass::Transaction
+                && first.start < reopened_from
+                && self.allows_lanes(self.max_revert_speed())
+            {
+                reopened_from = first.start;
+                head = Box::pin(self.revert_in_lanes()).await?;
+                continue;
+            }
+            let lanes_below = head.end_of_lanes().filter(|end| *end < head.entries);
+            head = self
+                .revert_rows(pass, entries.max(lanes_below.unwrap_or(0)), &limiter)
+                .await?;
         }
         if head.conflicts > 0 {
             self.session.begin_internal_statement(REVERTING)?;
@@ -96,6 +109,11 @@ impl Runner {
         Ok(head)
     }
 
+    pub(super) fn begin_revert_step(&mut self) -> Result<()> {
+        failpoint("script::revert::before")?;
+        self.session.begin_internal_statement(REVERTING)
+    }
+
     /// A rollback ends a failure, so only an undo is throttled.
     fn max_revert_speed(&self) -> u64 {
         self.task
@@ -105,7 +123,7 @@ impl Runner {
     }
 
     /// Runs `pass`, and possibly reverts further transactions, but not the first `entries`.
-    async fn revert_rows(
+    pub(super) async fn revert_rows(
         &mut self,
         pass: Pass,
         entries: u64,
@@ -150,8 +168,7 @@ impl Runner {
 
     /// Reverts the transaction that is the last one under `head`. Returns `None` if it meets a lock.
     async fn revert_during_commit(&mut self, head: &JournalHead) -> Result<Option<Reverted>> {
-        failpoint("script::revert::before")?;
-        self.session.begin_internal_statement(REVERTING)?;
+        self.begin_revert_step()?;
         let reverting = revert(
             &mut self.session,
             &self.task.journal,
