@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use ilmenite_base::background::BackgroundRuntime;
 use ilmenite_base::memory::{MemoryReservation, MemoryTracker};
 use ilmenite_base::{ErrorClass, clock};
-use ilmenite_catalog::{ColumnId, OwnerTerm, PeriodicService, ServiceResult, TableId, TableRef};
+use ilmenite_catalog::{ColumnId, LockMode, OwnerTerm, PeriodicService, ServiceResult, TableId, TableRef};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_stats::write_counters::{self, AnalyzeCheckpoint, WriteCounters};
 use ilmenite_stats::{SAMPLE_BYTES, StatisticsCollector, StatisticsDetail, TableStatistics, TableSurvey};
@@ -146,7 +146,13 @@ pub async fn analyze_next(engine: &Arc<NodeServices>, stop: &CancellationToken) 
             write_counters::forget(&engine.store, id, engine.catalog.commit_options()?).await?;
             continue;
         };
-        if table.obstacle.is_some() {
+        // A dump locks a table while it fills it, and would outdate each of the statistics.
+        let is_being_loaded = engine
+            .catalog
+            .view()
+            .lock(id)
+            .is_some_and(|lock| lock.mode == LockMode::Write);
+        if table.obstacle.is_some() || is_being_loaded {
             continue;
         }
         let part = written.part_since_tried();

@@ -209,6 +209,9 @@ async fn auto_analyze_picks_tables_with_many_modified_rows() {
     ok(s, "LOCK STATS t").await;
     assert_eq!(next().await, None);
     ok(s, "UNLOCK STATS t").await;
+    ok(s, "LOCK TABLES t WRITE").await;
+    assert_eq!(next().await, None);
+    ok(s, "UNLOCK TABLES").await;
     assert_eq!(next().await.as_deref(), Some("t"));
     ok(
         s,
