@@ -144,7 +144,7 @@ async fn limit_counts_the_rows_that_a_batch_reads(conn: &mut Conn) {
         (format!("id IN ({points})"), 100),
     ] {
         // A slow machine makes the batches smaller, so only a limit of 1 gives a tight upper bound.
-        for (limit, workers, lanes) in [(10, 1, 0), (1, 1, 0), (1, 4, 64)] {
+        for (limit, workers, branches) in [(10, 1, 0), (1, 1, 0), (1, 4, 64)] {
             run(
                 conn,
                 &format!("UPDATE t SET n = 0; SET tidb_ddl_reorg_worker_cnt = {workers}"),
@@ -152,9 +152,9 @@ async fn limit_counts_the_rows_that_a_batch_reads(conn: &mut Conn) {
             .await;
             let batch = format!("BATCH LIMIT {limit} UPDATE t SET n = n + 1 WHERE {condition}");
             let batches: u64 = rows(conn, &batch).await[0][0].parse().unwrap();
-            // Each partition and each lane can end with an empty batch.
+            // Each partition and each branch can end with an empty batch.
             assert!(
-                (read / limit..=read + 2 + lanes).contains(&batches),
+                (read / limit..=read + 2 + branches).contains(&batches),
                 "{batch}: {batches}"
             );
             let wrong = format!("SELECT COUNT(*) FROM t WHERE n <> ({condition})");

@@ -10,7 +10,7 @@
 mod administration;
 mod apply;
 mod backfill;
-mod backfill_lanes;
+mod backfill_branches;
 mod backup;
 mod check;
 mod clients;

@@ -17,8 +17,8 @@ pub struct ScriptTask {
     pub journal: Journal,
     /// Whether the run reverts the journal's entries instead of running the statements.
     pub reverts: bool,
-    /// Whether the session only works on the journal's open lanes, concurrently with the run's own session.
-    pub runs_lanes: bool,
+    /// Whether the session only works on the journal's open branches, concurrently with the run's own session.
+    pub runs_branches: bool,
     pub stop: CancellationToken,
     /// Receives the transactions for whose row locks the statements wait.
     pub blockers: tokio::sync::watch::Sender<Vec<ilmenite_catalog::Blocker>>,

@@ -63,8 +63,8 @@ pub use progress::JobProgress;
 pub use receipt::{JobReceipt, JobTicket};
 pub use samples::{JobSample, JobSamples};
 pub use script::{
-    ConflictKey, ConflictReason, JobStep, Journal, JournalEntry, JournalHead, JournalWrite, LaneState,
-    OpenLanes, Reversal, RowChanges, ScriptState, SkippedRow, TableVersion,
+    BranchState, ConflictKey, ConflictReason, JobStep, Journal, JournalEntry, JournalHead, JournalWrite,
+    OpenBranches, Reversal, RowChanges, ScriptState, SkippedRow, TableVersion,
 };
 pub use skipped::SkippedObject;
 pub use throttle::ThrottleLimits;

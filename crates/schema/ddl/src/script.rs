@@ -9,23 +9,23 @@
 //! 4. A rollback or an undo reverts the entries, newest first, and removes each in the transaction that reverts it.
 //!    The rows that it cannot restore become `conflicts`, which leave the job incomplete.
 //!
-//! A large backfill and its revert run in `lanes`, in further sessions on all SQL nodes.
+//! A large backfill and its revert run in `branches`, in further sessions on all SQL nodes.
 
 mod applied_files;
+mod branch_sessions;
+mod branches;
 mod conflicts;
 mod entry;
 mod file_listing;
 mod journal;
-mod lane_sessions;
-mod lanes;
 mod reversal;
 mod selection;
 
 pub(crate) use applied_files::{forget_file, restore_history, set_file_state};
+pub(crate) use branches::head_with_branches;
+pub use branches::{BranchState, OpenBranches};
 pub use conflicts::ConflictKey;
 pub use entry::{ConflictReason, JobStep, JournalEntry, RowChanges, TableVersion};
 pub use journal::{Journal, JournalHead, JournalWrite, ScriptState, SkippedRow};
 pub(crate) use journal::{create_journal, journal_head, journal_heads, journal_steps, remove_journal};
-pub(crate) use lanes::head_with_lanes;
-pub use lanes::{LaneState, OpenLanes};
 pub use reversal::Reversal;

@@ -121,8 +121,8 @@ pub fn evenly_spaced_keys(range: &KeyRange, count: u64) -> Vec<Bytes> {
     (1..count).map(key).collect()
 }
 
-/// Splits `whole` into at most `count` ranges. Each covers an equal part of the key space between the first and the last
-/// key at `ts`, regardless of how the keys are distributed.
+/// Splits `whole` into at most `count` ranges. Each covers an equal part of the key space between the first and the
+/// last key at `ts`, regardless of how the keys are distributed.
 pub async fn split_evenly(
     store: &StoreRef,
     whole: KeyRange,

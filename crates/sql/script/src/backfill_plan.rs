@@ -118,8 +118,8 @@ fn carries_state(statement: &sql::Statement) -> Option<&'static str> {
     reason
 }
 
-/// Returns whether the foreign keys' actions for a change of `table` can update other rows of that table. The change is a
-/// deletion if no column is `assigned`.
+/// Returns whether the foreign keys' actions for a change of `table` can update other rows of that table. The change
+/// is a deletion if no column is `assigned`.
 fn cascades_back(view: &SchemaView, table: &TableRef, assigned: &[usize]) -> bool {
     let (mut pending, mut visited) = (vec![(table, assigned.is_empty(), true)], BTreeSet::new());
     while let Some((parent, is_deleted, is_first)) = pending.pop() {
@@ -143,7 +143,8 @@ fn cascades_back(view: &SchemaView, table: &TableRef, assigned: &[usize]) -> boo
     false
 }
 
-/// Implements `BackfillPlan::has_independent_rows` for a change of `table`, which is a deletion if no column is `assigned`.
+/// Implements `BackfillPlan::has_independent_rows` for a change of `table`, which is a deletion if no column is
+/// `assigned`.
 fn has_independent_rows(planned: &PlannedStatement, table: &TableRef, assigned: &[usize]) -> bool {
     let mut has_effect = planned.assigned_values().into_iter().any(PlannedExpr::has_effect);
     if let Some(rows) = planned.input() {

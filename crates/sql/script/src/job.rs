@@ -1,15 +1,16 @@
 //! Continues a script job from its checkpoint.
 //!
 //! `file` runs the statements of a file, `backfill` the batches of one statement, and `rollback` reverts the journal.
-//! `lanes` spreads a backfill or its revert over further sessions, and `blockers` reports the transactions for which a job waits.
+//! `branches` spreads a backfill or its revert over further sessions, and `blockers` reports the transactions for
+//! which a job waits.
 
 mod backfill;
 mod batch_commit;
 mod batch_size;
 mod blockers;
+mod branches;
 mod cursor;
 mod file;
-mod lanes;
 mod rollback;
 
 use std::ops::DerefMut;
@@ -20,7 +21,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use ilmenite_alter::JobSettings;
 use ilmenite_boxed_async::boxed_async;
-use ilmenite_ddl::{OpenLanes, ScriptState, ScriptTask};
+use ilmenite_ddl::{OpenBranches, ScriptState, ScriptTask};
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_parser::{ParsedStatement, Statement, Statements};
 use ilmenite_session::journal::{JournalRecorder, SavedSession};
@@ -30,9 +31,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::backfill_plan::BackfillPlan;
 use crate::source::parse_source;
+use branches::{BRANCH_LOCK_WAIT, BranchStatement};
 use cursor::BackfillCursor;
 use file::FilePosition;
-use lanes::{LANE_LOCK_WAIT, LaneStatement};
 
 const CONFLICT_PAUSE: Duration = Duration::from_millis(20);
 
@@ -78,7 +79,7 @@ struct Checkpoint {
     file: FilePosition,
     backfill: Option<BackfillCursor>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    lane_statement: Option<LaneStatement>,
+    branch_statement: Option<BranchStatement>,
 }
 
 impl Checkpoint {
@@ -124,7 +125,7 @@ fn failpoint(name: &'static str) -> Result<()> {
 pub async fn run(mut session: Box<dyn JobSession>, task: ScriptTask) -> Result<()> {
     let (submitter, text) = parse_source(&task.source)?;
     let head = task.journal.open().await?.head;
-    let (state, open_lanes) = (head.state, head.open_lanes);
+    let (state, open_branches) = (head.state, head.open_branches);
     let checkpoint = match state.checkpoint.is_empty() || task.reverts {
         true => Checkpoint::default(),
         false => Checkpoint::of(&state)?,
@@ -141,7 +142,7 @@ pub async fn run(mut session: Box<dyn JobSession>, task: ScriptTask) -> Result<(
         checkpoint,
     };
     let result = {
-        let mut work = pin!(runner.work(&saved, &text, open_lanes));
+        let mut work = pin!(runner.work(&saved, &text, open_branches));
         tokio::select! {
             biased;
             result = &mut work => result,
@@ -162,21 +163,21 @@ impl Runner {
         &mut self,
         saved: &SavedSession,
         text: &Bytes,
-        open_lanes: Option<OpenLanes>,
+        open_branches: Option<OpenBranches>,
     ) -> Result<()> {
         // The job's session never waits for a client.
         self.session.vars.set_by_name("autocommit", "ON");
-        if let Some(open) = open_lanes.filter(|_| !self.task.runs_lanes) {
-            Box::pin(self.close_lanes(open)).await?;
+        if let Some(open) = open_branches.filter(|_| !self.task.runs_branches) {
+            Box::pin(self.close_branches(open)).await?;
         }
         // A rollback needs no account, because it only takes back what the account has done.
         if !self.task.reverts {
             self.session.log_in_as(saved)?;
             self.session.txn.recorder = Some(JournalRecorder::new(self.task.journal.clone()));
         }
-        if self.task.runs_lanes {
-            return match open_lanes {
-                Some(open) => Box::pin(self.run_lanes(open)).await,
+        if self.task.runs_branches {
+            return match open_branches {
+                Some(open) => Box::pin(self.run_branches(open)).await,
                 None => Ok(()),
             };
         } else if self.task.reverts {
@@ -252,8 +253,8 @@ impl Runner {
 
     /// Pauses after a lock conflict. Fails with `conflict` once the conflicts have outlasted `lock_wait_timeout`.
     async fn wait_to_retry(&self, since: &mut Option<Instant>, conflict: Error) -> Result<()> {
-        let limit = match self.task.runs_lanes {
-            true => LANE_LOCK_WAIT,
+        let limit = match self.task.runs_branches {
+            true => BRANCH_LOCK_WAIT,
             false => self
                 .task
                 .job

@@ -57,8 +57,8 @@ pub enum NodeRequest {
     SupersedeDumps(DumpClient),
     /// Requests the key of a stored secret.
     SecretKey(KeyRequest),
-    /// Asks the node to work on the open lanes of a job. It responds immediately.
-    RunLanes(JobId),
+    /// Asks the node to work on the open branches of a job. It responds immediately.
+    RunBranches(JobId),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -130,10 +130,10 @@ impl NodeServices {
                 self.supersede_dumps(&client);
                 serde_json::to_string(&())
             }
-            NodeRequest::RunLanes(job) => {
+            NodeRequest::RunBranches(job) => {
                 let ddl = self.ddl.clone();
                 tokio::spawn(async move {
-                    if let Err(error) = ddl.run_lanes(job, &CancellationToken::new()).await {
+                    if let Err(error) = ddl.run_branches(job, &CancellationToken::new()).await {
                         tracing::warn!(job, %error, "cannot take part in a backfill");
                     }
                 });
@@ -143,15 +143,15 @@ impl NodeServices {
         .ok()
     }
 
-    /// Asks the other SQL nodes of a service scope to work on the open lanes of `job`. An empty scope has all nodes.
-    pub async fn offer_lanes(&self, job: JobId, scope: &str) -> Result<()> {
+    /// Asks the other SQL nodes of a service scope to work on the open branches of `job`. An empty scope has all nodes.
+    pub async fn offer_branches(&self, job: JobId, scope: &str) -> Result<()> {
         if self.store.exclusive() {
             return Ok(());
         }
         let mut nodes = self.catalog.live_nodes().await?;
         nodes.retain(|node| node.role == NodeRole::Sql && node.id != self.catalog.node_id());
         nodes.retain(|node| scope.is_empty() || node.service_scope == scope);
-        self.ask(&nodes, &NodeRequest::RunLanes(job)).await.map(drop)
+        self.ask(&nodes, &NodeRequest::RunBranches(job)).await.map(drop)
     }
 
     pub fn users_of(&self, tables: &[TableId]) -> Vec<TableUser> {

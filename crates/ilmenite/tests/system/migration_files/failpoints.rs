@@ -1,5 +1,5 @@
-//! The failpoint matrix of script jobs. Each cell disturbs one pass of a failpoint while a file with each kind of backfill
-//! is applied, rolled back or undone. The long tier runs every cell.
+//! The failpoint matrix of script jobs. Each cell disturbs one pass of a failpoint while a file with each kind of
+//! backfill is applied, rolled back or undone. The long tier runs every cell.
 
 use ilmenite_testkit::{by_tier, seed};
 use mysql_async::prelude::Queryable;
@@ -26,7 +26,7 @@ const POINTS: [(&str, u32); 5] = [
     ("script::checkpoint::after", 30),
     ("script::selection::before", 2),
     ("script::revert::before", 26),
-    ("script::lanes::close", 1),
+    ("script::branches::close", 1),
 ];
 const ACTIONS: [&str; 3] = ["panic", "return(transient)", "return(permanent)"];
 

@@ -79,7 +79,7 @@ fn file_statement(rng: &mut StdRng, number: i64) -> [String; 2] {
         ),
     };
     let prefix = if may_batch && rng.random_bool(0.5) {
-        // With batches of one row, a statement whose rows are independent runs in lanes.
+        // With batches of one row, a statement whose rows are independent runs in branches.
         ["BATCH LIMIT 4 ", "BATCH LIMIT 1 "][rng.random_range(0..2)]
     } else {
         ""

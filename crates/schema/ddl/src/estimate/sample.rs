@@ -259,7 +259,8 @@ impl TableSample {
                 let mut entries = encoder.entries(row, handle)?;
                 while entries.next(&mut key, &mut value)?.is_some() {
                     if let Some(dimension) = self.untrained[at] {
-                        // The row's last bytes stand in for the code: two floats, and one bit for each of the row's floats.
+                        // The row's last bytes stand in for the code: two floats, and one bit for each of the row's
+                        // floats.
                         value.extend(
                             row.iter()
                                 .rev()

@@ -13,8 +13,8 @@ use ilmenite_store::rows::{self, StoredMetadataRow, encode};
 use ilmenite_store::{Check, KeyRange, Precondition, ScanOptions, StoreRef, Timestamp, Transaction, TxnMode};
 use serde::{Deserialize, Serialize};
 
+use super::branches::{Branch, BranchGroup, OpenBranches};
 use super::entry::{JobStep, JournalEntry, RowChanges, TableVersion, version_of};
-use super::lanes::{Lane, LaneGroup, OpenLanes};
 
 const HEAD_PREFIX: &[u8] = b"i/ddl/journal/head/";
 const BODY_PREFIX: &[u8] = b"i/ddl/journal/body/";
@@ -46,9 +46,9 @@ pub struct JournalHead {
     pub first_unchecked: Option<u64>,
     /// Whether a step has dropped, truncated or renamed a table, so that a new table may have taken its place.
     pub has_removed_tables: bool,
-    pub(super) lane_groups: Vec<LaneGroup>,
-    pub open_lanes: Option<OpenLanes>,
-    pub lane: Lane,
+    pub(super) branch_groups: Vec<BranchGroup>,
+    pub open_branches: Option<OpenBranches>,
+    pub branch: Branch,
 }
 
 impl JournalHead {
@@ -56,12 +56,12 @@ impl JournalHead {
     pub(crate) fn is_partly_reverted(&self) -> bool {
         let has_begun = self.state.entries_to_revert > self.entry_count()
             || self.reversed_statements > 0
-            || self.open_lanes.is_some();
+            || self.open_branches.is_some();
         has_begun && !self.is_empty()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.entries == 0 && self.conflicts == 0 && self.open_lanes.is_none()
+        self.entries == 0 && self.conflicts == 0 && self.open_branches.is_none()
     }
 
     /// Records the value of `foreign_key_checks` for the next entry.
@@ -181,7 +181,7 @@ pub(crate) async fn remove_journal(store: &StoreRef, catalog: &Catalog, job: Job
     Ok(())
 }
 
-/// A run's access to its journal, or to one of its lanes.
+/// A run's access to its journal, or to one of its branches.
 #[derive(Clone)]
 pub struct Journal {
     pub(super) store: StoreRef,

@@ -8,7 +8,7 @@ use super::comments::{CommentKind, Comments};
 use crate::ddl::Ddl;
 use crate::job::{Job, JobStage, JobState};
 use crate::progress::JobProgress;
-use crate::script::{JobStep, Journal, head_with_lanes, journal_heads, journal_steps};
+use crate::script::{JobStep, Journal, head_with_branches, journal_heads, journal_steps};
 
 impl Ddl {
     /// Returns the jobs that the file of job `id` has submitted and that have not been reversed, oldest first.
@@ -17,7 +17,8 @@ impl Ddl {
         journal_steps(&self.worker.store, id).await
     }
 
-    /// Returns the journals that have conflicts, for reading. With `only`, it is that job's or that of the job it undoes.
+    /// Returns the journals that have conflicts, for reading. With `only`, it is that job's or that of the job it
+    /// undoes.
     pub async fn journals_with_conflicts(&self, only: Option<JobId>) -> Result<Vec<Journal>> {
         let (store, mut journals) = (&self.worker.store, Vec::new());
         let ids = match only {
@@ -30,7 +31,7 @@ impl Ddl {
             None => journal_heads(store).await?,
         };
         for id in ids {
-            if head_with_lanes(store, id)
+            if head_with_branches(store, id)
                 .await?
                 .is_some_and(|head| head.conflicts > 0)
             {
@@ -55,7 +56,7 @@ impl Ddl {
         {
             return Ok(None);
         }
-        let Some(head) = head_with_lanes(&self.worker.store, job.undoes().unwrap_or(job.id)).await? else {
+        let Some(head) = head_with_branches(&self.worker.store, job.undoes().unwrap_or(job.id)).await? else {
             return Ok(None);
         };
         let (entries, state) = (head.entry_count(), head.state);

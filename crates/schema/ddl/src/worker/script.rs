@@ -178,7 +178,7 @@ impl Worker {
             source,
             journal: journal.clone(),
             reverts,
-            runs_lanes: false,
+            runs_branches: false,
             stop: interrupt.child_token(),
         };
         // The statements stop by themselves, because one that is dropped could commit without its metadata locks.

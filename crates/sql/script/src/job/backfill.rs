@@ -49,7 +49,7 @@ impl Runner {
         {
             return Err(cannot_continue("the columns that it reads have changed"));
         }
-        Box::pin(self.backfill_in_lanes(parsed, &plan, &mut cursor, max_rows)).await?;
+        Box::pin(self.backfill_in_branches(parsed, &plan, &mut cursor, max_rows)).await?;
         let batch = as_parsed(&plan.statement, parsed);
         self.run_batches((&batch, &plan), &mut cursor, &mut BatchSize::new(max_rows))
             .await?;
@@ -315,7 +315,7 @@ impl Runner {
             .filter(|_| plan.kind == BackfillKind::Joined)
             .map(|selection| selection.snapshot);
         let batch = BackfillBatch::new(input, snapshot);
-        let waits = size == 1 && !self.task.runs_lanes;
+        let waits = size == 1 && !self.task.runs_branches;
         let changed_rows = self
             .execute_batch(statement, batch.clone(), next.now_micros, waits)
             .await?;
@@ -325,8 +325,8 @@ impl Runner {
         let replaced = || cannot_continue(format_args!("another statement has replaced {}", plan.table.name));
         let table = self.session.txn.pinned(plan.table.id).ok_or_else(replaced)?;
         next.follow(&table)?;
-        // A new trigger or key could make the result depend on the order of the lanes.
-        if self.task.runs_lanes && table.update_ts != plan.table.update_ts {
+        // A new trigger or key could make the result depend on the order of the branches.
+        if self.task.runs_branches && table.update_ts != plan.table.update_ts {
             return Err(Error::schema_changed());
         }
         self.check_no_row_moved(&next, plan).await?;

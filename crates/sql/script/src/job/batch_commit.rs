@@ -53,8 +53,8 @@ impl BackgroundCommit {
 }
 
 impl Runner {
-    /// Returns whether a transaction may begin before the previous one has committed. Both write the journal's head, which
-    /// is a write conflict on a remote store.
+    /// Returns whether a transaction may begin before the previous one has committed. Both write the journal's head,
+    /// which is a write conflict on a remote store.
     pub(super) fn can_overlap_commits(&self) -> bool {
         self.session.engine.store.exclusive()
     }

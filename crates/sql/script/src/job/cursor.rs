@@ -25,7 +25,7 @@ pub(super) struct BackfillCursor {
     pub selection: Option<Selection>,
     #[serde(flatten)]
     pub span: Span,
-    /// The spans that follow, if lanes have left several.
+    /// The spans that follow, if branches have left several.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub later_spans: Vec<Span>,
     /// The value of NOW() in all batches, in microseconds.

@@ -62,7 +62,7 @@ impl Runner {
         // The conflicts must have the present keys of their rows, which a schema change can alter.
         let (mut head, mut has_old_keys) = (journal.open().await?.head, true);
         let is_retry = head.entries == entries && self.task.job.undoes().is_some();
-        // The entries that reopened lanes have left are reverted here.
+        // The entries that reopened branches have left are reverted here.
         let mut reopened_from = u64::MAX;
         while head.entries > entries {
             self.begin_revert_step()?;
@@ -79,18 +79,18 @@ impl Runner {
                 },
                 false => Pass::Transaction,
             };
-            if let [first, _, ..] = head.last_lanes()
+            if let [first, _, ..] = head.last_branches()
                 && pass == Pass::Transaction
                 && first.start < reopened_from
-                && self.allows_lanes(self.max_revert_speed())
+                && self.allows_branches(self.max_revert_speed())
             {
                 reopened_from = first.start;
-                head = Box::pin(self.revert_in_lanes()).await?;
+                head = Box::pin(self.revert_in_branches()).await?;
                 continue;
             }
-            let lanes_below = head.end_of_lanes().filter(|end| *end < head.entries);
+            let branches_below = head.end_of_branches().filter(|end| *end < head.entries);
             head = self
-                .revert_rows(pass, entries.max(lanes_below.unwrap_or(0)), &limiter)
+                .revert_rows(pass, entries.max(branches_below.unwrap_or(0)), &limiter)
                 .await?;
         }
         if head.conflicts > 0 {

@@ -1,17 +1,17 @@
 //! Runs disjoint key ranges of a backfill, or of its revert, concurrently on all SQL nodes.
 //!
-//! 1. The job's own session splits the remaining keys into spans, and opens a lane of the journal for each.
-//! 2. Further sessions on each node claim the lanes, and run their batches.
-//! 3. The job's session closes the lanes, and runs whatever they have left, in key order.
+//! 1. The job's own session splits the remaining keys into spans, and opens a branch of the journal for each.
+//! 2. Further sessions on each node claim the branches, and run their batches.
+//! 3. The job's session closes the branches, and runs whatever they have left, in key order.
 //!
-//! A lane therefore need not succeed. Its session abandons it at a lasting lock or at any error. Only the job's
+//! A branch therefore need not succeed. Its session abandons it at a lasting lock or at any error. Only the job's
 //! session waits for blockers and reports errors, and it reports the error of the first failing row.
 
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ilmenite_base::ErrorClass;
-use ilmenite_ddl::{JournalHead, JournalWrite, LaneState, OpenLanes, ScriptState};
+use ilmenite_ddl::{BranchState, JournalHead, JournalWrite, OpenBranches, ScriptState};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{ParsedStatement, Statement};
 use ilmenite_store::KeyRange;
@@ -28,30 +28,36 @@ use crate::backfill_plan::BackfillPlan;
 use crate::refused;
 use crate::revert::Pass;
 
-const MAX_LANES: usize = 64;
-/// The least number of full batches in an average lane, whose claim and end cost a commit each.
-const LANE_BATCHES: usize = 4;
-/// The time after which a lane that meets locks is abandoned.
-pub(super) const LANE_LOCK_WAIT: Duration = Duration::from_millis(200);
-/// The time after which the lanes of other nodes are closed, if this node has ended its own and none of them commits.
+const MAX_BRANCHES: usize = 64;
+/// The least number of full batches in an average branch, whose claim and end cost a commit each.
+const BRANCH_BATCHES: usize = 4;
+/// The time after which a branch that meets locks is abandoned.
+pub(super) const BRANCH_LOCK_WAIT: Duration = Duration::from_millis(200);
+/// The time after which the branches of other nodes are closed, if this node has ended its own and none of them
+/// commits.
 const STALL_TIME: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The statement that the open lanes run.
+/// The statement that the open branches run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct LaneStatement {
+pub(super) struct BranchStatement {
     text: String,
     max_rows: usize,
 }
 
 impl Runner {
-    /// Returns whether the job may use lanes. A speed limit that they could exceed needs none.
-    pub(super) fn allows_lanes(&self, max_speed: u64) -> bool {
-        self.task.job.reorg.concurrency > 1 && max_speed == 0
+    /// Returns whether the job can use several sessions. It needs only one under a speed limit.
+    pub(super) fn allows_branches(&self, max_speed: u64) -> bool {
+        let (engine, job) = (&self.session.engine, &self.task.job);
+        let has_several = match engine.store.exclusive() {
+            true => engine.ddl.branch_sessions(job) > 1,
+            false => job.reorg.concurrency > 1,
+        };
+        has_several && max_speed == 0
     }
 
-    /// Runs as much of a backfill in lanes as they can, and advances `cursor` accordingly.
-    pub(super) async fn backfill_in_lanes(
+    /// Runs as much of a backfill in branches as they can, and advances `cursor` accordingly.
+    pub(super) async fn backfill_in_branches(
         &mut self,
         parsed: &ParsedStatement,
         plan: &BackfillPlan,
@@ -60,8 +66,10 @@ impl Runner {
     ) -> Result<()> {
         let catalog = self.session.engine.catalog.clone();
         let rows = (cursor.total_rows(plan) as usize).saturating_sub(cursor.scanned_rows as usize);
-        let count = MAX_LANES.min(rows / LANE_BATCHES / max_rows.max(1));
-        if count < 2 || !plan.has_independent_rows || !self.allows_lanes(self.task.job.reorg.max_write_speed)
+        let count = MAX_BRANCHES.min(rows / BRANCH_BATCHES / max_rows.max(1));
+        if count < 2
+            || !plan.has_independent_rows
+            || !self.allows_branches(self.task.job.reorg.max_write_speed)
         {
             return Ok(());
         }
@@ -72,12 +80,12 @@ impl Runner {
         {
             return Ok(());
         }
-        let spans = self.spans_for_lanes(cursor, plan, count).await?;
+        let spans = self.spans_for_branches(cursor, plan, count).await?;
         if spans.len() < 2 {
             return Ok(());
         }
         let mut checkpoint = self.checkpoint.clone();
-        let lane_checkpoint = |span| {
+        let branch_checkpoint = |span| {
             let mut own = cursor.clone();
             own.set_spans(vec![span]);
             Checkpoint {
@@ -87,12 +95,12 @@ impl Runner {
             }
             .encode()
         };
-        let lanes = spans
+        let branches = spans
             .into_iter()
-            .map(lane_checkpoint)
+            .map(branch_checkpoint)
             .collect::<Result<Vec<_>>>()?;
         checkpoint.backfill = Some(cursor.clone());
-        checkpoint.lane_statement = Some(LaneStatement {
+        checkpoint.branch_statement = Some(BranchStatement {
             text: parsed.text.to_string(),
             max_rows,
         });
@@ -100,19 +108,19 @@ impl Runner {
         (_, state.percent) = checkpoint.file.progress(cursor.share(plan));
         let open = |write: &mut JournalWrite, txn: &mut _| {
             write.head.state = state;
-            write.open_lanes(txn, lanes)
+            write.open_branches(txn, branches)
         };
         let head = self.task.journal.commit(&catalog, open).await?;
-        self.supervise_lanes(&head).await?;
+        self.supervise_branches(&head).await?;
         *cursor = cursor_of(&self.checkpoint)?;
-        // A lane whose keys were gone before it began has run no batch that could notice.
+        // A branch whose keys were gone before it began has run no batch that could notice.
         let view = catalog.view();
         let replaced = || cannot_continue(format_args!("another statement has replaced {}", plan.table.name));
         cursor.follow(view.table_by_id(plan.table.id).ok_or_else(replaced)?)
     }
 
-    /// Returns the spans that earlier lanes have left, or else about `count` parts of the cursor's only span.
-    async fn spans_for_lanes(
+    /// Returns the spans that earlier branches have left, or else about `count` parts of the cursor's only span.
+    async fn spans_for_branches(
         &mut self,
         cursor: &BackfillCursor,
         plan: &BackfillPlan,
@@ -152,20 +160,22 @@ impl Runner {
         Ok(starts)
     }
 
-    /// Reverts as much of the journal's last lanes concurrently as they can, and returns the new head.
-    pub(super) async fn revert_in_lanes(&mut self) -> Result<JournalHead> {
+    /// Reverts as much of the journal's last branches concurrently as they can, and returns the new head.
+    pub(super) async fn revert_in_branches(&mut self) -> Result<JournalHead> {
         let catalog = &self.session.engine.catalog;
         let head = self
             .task
             .journal
-            .commit(catalog, JournalWrite::reopen_lanes)
+            .commit(catalog, JournalWrite::reopen_branches)
             .await?;
-        self.supervise_lanes(&head).await
+        self.supervise_branches(&head).await
     }
 
-    /// Lets all nodes run the lanes that `head` has opened, and closes them.
-    async fn supervise_lanes(&mut self, head: &JournalHead) -> Result<JournalHead> {
-        let open = head.open_lanes.ok_or_else(|| Error::bug("no lanes are open"))?;
+    /// Lets all nodes run the branches that `head` has opened, and closes them.
+    async fn supervise_branches(&mut self, head: &JournalHead) -> Result<JournalHead> {
+        let open = head
+            .open_branches
+            .ok_or_else(|| Error::bug("no branches are open"))?;
         let (engine, job, stop) = (
             self.session.engine.clone(),
             &self.task.job,
@@ -173,13 +183,13 @@ impl Runner {
         );
         let own_ended = CancellationToken::new();
         let own = async {
-            let result = engine.ddl.run_lanes(job.id, &stop).await;
+            let result = engine.ddl.run_branches(job.id, &stop).await;
             own_ended.cancel();
             result
         };
         let offering = async {
             if let Some(Err(error)) = stop
-                .run_until_cancelled(engine.offer_lanes(job.id, &job.reorg.target_scope))
+                .run_until_cancelled(engine.offer_branches(job.id, &job.reorg.target_scope))
                 .await
             {
                 tracing::warn!(job = job.id, %error, "cannot ask the other nodes to take part in a backfill");
@@ -187,15 +197,15 @@ impl Runner {
         };
         let watching = async {
             let _stop = stop.clone().drop_guard();
-            self.until_stopped(self.await_lanes(open, &own_ended)).await
+            self.until_stopped(self.await_branches(open, &own_ended)).await
         };
         let (own, (), watched) = tokio::join!(own, offering, watching);
-        let head = self.close_lanes(open).await?;
+        let head = self.close_branches(open).await?;
         watched.and(own.map_err(Error::from)).map(|()| head)
     }
 
-    /// Waits until a lane has failed, or until this node's sessions have ended and no other lane advances.
-    async fn await_lanes(&self, open: OpenLanes, own_ended: &CancellationToken) -> Result<()> {
+    /// Waits until a branch has failed, or until this node's sessions have ended and no other branch advances.
+    async fn await_branches(&self, open: OpenBranches, own_ended: &CancellationToken) -> Result<()> {
         let (mut known, mut known_since) = (Vec::new(), Instant::now());
         loop {
             let pause = tokio::time::sleep(POLL_INTERVAL);
@@ -204,30 +214,30 @@ impl Runner {
                 false => drop(own_ended.run_until_cancelled(pause).await),
             }
             let has_ended = own_ended.is_cancelled();
-            let lanes = self.task.journal.lanes(open).await?;
-            let has = |state| lanes.iter().any(|head| head.lane.state == state);
-            let progress = Vec::from_iter(lanes.iter().map(|head| (head.entries, head.state.batches)));
+            let branches = self.task.journal.branches(open).await?;
+            let has = |state| branches.iter().any(|head| head.branch.state == state);
+            let progress = Vec::from_iter(branches.iter().map(|head| (head.entries, head.state.batches)));
             if progress != known {
                 (known, known_since) = (progress, Instant::now());
             }
-            let is_idle = !has(LaneState::Running) || known_since.elapsed() > STALL_TIME;
-            if has(LaneState::Failed) || (has_ended && is_idle) {
+            let is_idle = !has(BranchState::Running) || known_since.elapsed() > STALL_TIME;
+            if has(BranchState::Failed) || (has_ended && is_idle) {
                 return Ok(());
             }
         }
     }
 
-    /// Closes the lanes, and continues from the state that they have left.
-    pub(super) async fn close_lanes(&mut self, open: OpenLanes) -> Result<JournalHead> {
-        failpoint("script::lanes::close")?;
-        let merge = |state: &mut ScriptState, lanes: &[JournalHead]| match open.reverts {
+    /// Closes the branches, and continues from the state that they have left.
+    pub(super) async fn close_branches(&mut self, open: OpenBranches) -> Result<JournalHead> {
+        failpoint("script::branches::close")?;
+        let merge = |state: &mut ScriptState, branches: &[JournalHead]| match open.reverts {
             true => Ok(()),
-            false => Ok(merge_cursors(state, lanes)?),
+            false => Ok(merge_cursors(state, branches)?),
         };
         let head = self
             .task
             .journal
-            .close_lanes(&self.session.engine.catalog, open, merge)
+            .close_branches(&self.session.engine.catalog, open, merge)
             .await?;
         if !self.task.reverts {
             (self.checkpoint, self.state) = (Checkpoint::of(&head.state)?, head.state.clone());
@@ -235,29 +245,29 @@ impl Runner {
         Ok(head)
     }
 
-    /// Claims and runs lanes until none is left.
-    pub(super) async fn run_lanes(&mut self, open: OpenLanes) -> Result<()> {
+    /// Claims and runs branches until none is left.
+    pub(super) async fn run_branches(&mut self, open: OpenBranches) -> Result<()> {
         let (journal, catalog) = (self.task.journal.clone(), self.session.engine.catalog.clone());
         let mut backfill = match open.reverts {
             true => None,
-            false => Some(self.plan_lanes().await?),
+            false => Some(self.plan_branches().await?),
         };
-        while let Some((lane, head)) = journal.claim_lane(&catalog, open).await? {
-            self.task.journal = lane;
+        while let Some((branch, head)) = journal.claim_branch(&catalog, open).await? {
+            self.task.journal = branch;
             let result = match &mut backfill {
-                Some((batch, plan, size)) => Box::pin(self.backfill_lane(head, (batch, plan), size)).await,
-                None => Box::pin(self.revert_lane(head)).await,
+                Some((batch, plan, size)) => Box::pin(self.backfill_branch(head, (batch, plan), size)).await,
+                None => Box::pin(self.revert_branch(head)).await,
             };
             let state = match &result {
-                Ok(()) => LaneState::Done,
-                Err(error) if is_lock_conflict(error) => LaneState::Abandoned,
+                Ok(()) => BranchState::Done,
+                Err(error) if is_lock_conflict(error) => BranchState::Abandoned,
                 Err(error) if matches!(error.class(), ErrorClass::Transient | ErrorClass::Cancelled) => {
-                    LaneState::Abandoned
+                    BranchState::Abandoned
                 }
-                Err(_) => LaneState::Failed,
+                Err(_) => BranchState::Failed,
             };
             let end = |write: &mut JournalWrite, _: &mut _| {
-                write.head.lane.state = state;
+                write.head.branch.state = state;
                 Ok(())
             };
             self.task.journal.commit(&catalog, end).await?;
@@ -268,10 +278,11 @@ impl Runner {
         Ok(())
     }
 
-    /// Returns the statement of the lanes' batches, its plan, and the size of the first batch.
-    async fn plan_lanes(&mut self) -> Result<(ParsedStatement, BackfillPlan, BatchSize)> {
-        let missing = || Error::bug("the lanes have no statement");
-        let LaneStatement { text, max_rows } = self.checkpoint.lane_statement.clone().ok_or_else(missing)?;
+    /// Returns the statement of the branches' batches, its plan, and the size of the first batch.
+    async fn plan_branches(&mut self) -> Result<(ParsedStatement, BackfillPlan, BatchSize)> {
+        let missing = || Error::bug("the branches have no statement");
+        let BranchStatement { text, max_rows } =
+            self.checkpoint.branch_statement.clone().ok_or_else(missing)?;
         let statements = self.session.parse(text.as_bytes()).await?;
         let statement = match &statements[0].statement {
             Statement::Batch(batch) => &batch.statement,
@@ -282,7 +293,7 @@ impl Runner {
             .plan_backfill(async |ctx| BackfillPlan::new(ctx, statement).await)
             .await?;
         let plan = plan.ok().filter(|plan| plan.has_independent_rows);
-        let plan = plan.ok_or_else(|| refused("the schema has changed since the lanes were opened"))?;
+        let plan = plan.ok_or_else(|| refused("the schema has changed since the branches were opened"))?;
         Ok((
             as_parsed(&plan.statement, &statements[0]),
             plan,
@@ -290,7 +301,7 @@ impl Runner {
         ))
     }
 
-    async fn backfill_lane(
+    async fn backfill_branch(
         &mut self,
         head: JournalHead,
         statement: (&ParsedStatement, &BackfillPlan),
@@ -302,8 +313,8 @@ impl Runner {
         self.run_batches(statement, &mut cursor, size).await
     }
 
-    async fn revert_lane(&mut self, mut head: JournalHead) -> Result<()> {
-        let (first, limiter) = (head.lane.first_entry, ByteRateLimiter::default());
+    async fn revert_branch(&mut self, mut head: JournalHead) -> Result<()> {
+        let (first, limiter) = (head.branch.first_entry, ByteRateLimiter::default());
         while head.entries > first {
             self.begin_revert_step()?;
             head = self.revert_rows(Pass::Transaction, first, &limiter).await?;
@@ -316,21 +327,21 @@ fn cursor_of(checkpoint: &Checkpoint) -> Result<BackfillCursor> {
     checkpoint
         .backfill
         .clone()
-        .ok_or_else(|| Error::bug("the checkpoint of a lane has no cursor"))
+        .ok_or_else(|| Error::bug("the checkpoint of a branch has no cursor"))
 }
 
-/// Gives the cursor in `state` the spans that `lanes` have left.
-fn merge_cursors(state: &mut ScriptState, lanes: &[JournalHead]) -> Result<()> {
+/// Gives the cursor in `state` the spans that `branches` have left.
+fn merge_cursors(state: &mut ScriptState, branches: &[JournalHead]) -> Result<()> {
     let mut checkpoint = Checkpoint::of(state)?;
     let (mut cursor, mut spans) = (cursor_of(&checkpoint)?, Vec::new());
     let scanned_before = cursor.scanned_rows;
-    for head in lanes {
+    for head in branches {
         let own = cursor_of(&Checkpoint::of(&head.state)?)?;
         cursor.scanned_rows += own.scanned_rows - scanned_before;
-        spans.extend((head.lane.state != LaneState::Done).then_some(own.span));
+        spans.extend((head.branch.state != BranchState::Done).then_some(own.span));
     }
     cursor.set_spans(spans);
-    (checkpoint.backfill, checkpoint.lane_statement) = (Some(cursor), None);
+    (checkpoint.backfill, checkpoint.branch_statement) = (Some(cursor), None);
     state.checkpoint = checkpoint.encode()?;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Tests the backfills and reverts that run in several lanes.
+//! Tests the backfills and reverts that run in several branches.
 
 use mysql_async::Conn;
 
@@ -7,7 +7,7 @@ use crate::support::cluster::{Cluster, lease_arg};
 use crate::support::migration_files::{assert_same, contents, control, fill, submit};
 use crate::support::{Server, code, job, number, rows, run};
 
-/// Makes each batch slow, so that every session finds an unclaimed lane.
+/// Makes each batch slow, so that every session finds an unclaimed branch.
 const SLOW_BATCHES: &str = "script::checkpoint::before=sleep(30)";
 
 async fn setup(conn: &mut Conn) {
@@ -33,35 +33,35 @@ async fn only_independent_rows_are_changed_by_other_sessions() {
     setup(conn).await;
     run(conn, "CREATE SEQUENCE s").await;
     // The job's own session runs the first statement.
-    let has_used_lanes = async |conn: &mut Conn, prefix: &str, assignments: &str| {
+    let has_used_branches = async |conn: &mut Conn, prefix: &str, assignments: &str| {
         let update = format!("{prefix} UPDATE t SET who = CONNECTION_ID() - @own{assignments}");
         let id = submit(conn, &update, &format!("SET @own = CONNECTION_ID(); {update}")).await;
         assert_eq!(control(conn, "WAIT FOR", id).await, "successful");
         number(conn, "SELECT COUNT(*) FROM t WHERE who <> 0").await > 0
     };
-    assert!(has_used_lanes(conn, "BATCH LIMIT 50", ", n = n + 1").await);
-    assert!(!has_used_lanes(conn, "BATCH LIMIT 500", "").await);
-    assert!(!has_used_lanes(conn, "BATCH LIMIT 50", ", u = u - 1").await);
-    assert!(!has_used_lanes(conn, "BATCH LIMIT 50", ", n = NEXTVAL(s)").await);
+    assert!(has_used_branches(conn, "BATCH LIMIT 50", ", n = n + 1").await);
+    assert!(!has_used_branches(conn, "BATCH LIMIT 500", "").await);
+    assert!(!has_used_branches(conn, "BATCH LIMIT 50", ", u = u - 1").await);
+    assert!(!has_used_branches(conn, "BATCH LIMIT 50", ", n = NEXTVAL(s)").await);
     assert_eq!(number(conn, "SELECT COUNT(*) FROM t WHERE n = id").await, 1000);
     run(conn, "SET tidb_ddl_reorg_worker_cnt = 1").await;
-    assert!(!has_used_lanes(conn, "BATCH LIMIT 51", "").await);
+    assert!(!has_used_branches(conn, "BATCH LIMIT 51", "").await);
     run(conn, "SET tidb_ddl_reorg_worker_cnt = DEFAULT").await;
     run(
         conn,
         "CREATE TRIGGER counts AFTER UPDATE ON t FOR EACH ROW SET @rows = @rows + 1",
     )
     .await;
-    assert!(!has_used_lanes(conn, "BATCH LIMIT 52", "").await);
+    assert!(!has_used_branches(conn, "BATCH LIMIT 52", "").await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn failure_names_the_first_failing_row_and_reverts_all_lanes() {
+async fn failure_names_the_first_failing_row_and_reverts_all_branches() {
     let server = Server::start().await;
     let conn = &mut server.connect().await;
     setup(conn).await;
     let before = contents(conn).await;
-    // Each lane from the middle on fails, and most of them at their first row.
+    // Each branch from the middle on fails, and most of them at their first row.
     let failing = "BATCH LIMIT 10 UPDATE t SET n = IF(id < 515, -1, CONCAT('row ', id))";
     let (_, message) = code(conn, failing).await;
     assert!(message.contains("'row 515'"), "{message}");
@@ -69,7 +69,7 @@ async fn failure_names_the_first_failing_row_and_reverts_all_lanes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn locked_rows_delay_only_their_lanes_and_are_changed_once_after_a_crash() {
+async fn locked_rows_delay_only_their_branches_and_are_changed_once_after_a_crash() {
     let mut server = Server::start().await;
     let (conn, other) = (&mut server.connect().await, &mut server.connect().await);
     setup(conn).await;
@@ -92,7 +92,7 @@ async fn locked_rows_delay_only_their_lanes_and_are_changed_once_after_a_crash()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn running_lanes_show_progress_and_can_be_paused_and_cancelled() {
+async fn running_branches_show_progress_and_can_be_paused_and_cancelled() {
     let mut server = Server::start().await;
     slow_down(&mut server).await;
     let conn = &mut server.connect().await;
@@ -117,7 +117,7 @@ async fn running_lanes_show_progress_and_can_be_paused_and_cancelled() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn conflicts_of_all_lanes_and_statements_are_merged() {
+async fn conflicts_of_all_branches_and_statements_are_merged() {
     let server = Server::start().await;
     let conn = &mut server.connect().await;
     setup(conn).await;
@@ -140,7 +140,7 @@ async fn conflicts_of_all_lanes_and_statements_are_merged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lanes_run_on_all_nodes_and_outlive_any_of_them() {
+async fn branches_run_on_all_nodes_and_outlive_any_of_them() {
     let mut cluster = Cluster::start(2, &[], &[&lease_arg()]).await;
     for node in &mut cluster.nodes {
         slow_down(node).await;
