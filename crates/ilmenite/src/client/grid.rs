@@ -1,31 +1,18 @@
 //! Formats result rows as an aligned text table or as JSON.
 
+use comfy_table::{Table, presets};
 use mysql_async::consts::ColumnType;
 use mysql_async::{Column, Row, Value};
 use serde_json::{Map, Value as Json};
 
 /// Formats `rows` as a text table in which each column is as wide as its longest cell.
 pub(crate) fn grid(head: &[&str], rows: &[Vec<String>]) -> String {
-    let width = |at: usize| {
-        let cells = rows
-            .iter()
-            .filter_map(|row| row.get(at))
-            .map(|cell| cell.chars().count());
-        cells.chain([head[at].len()]).max().unwrap_or(0)
-    };
-    let widths: Vec<usize> = (0..head.len()).map(width).collect();
-    let line = |cells: &mut dyn Iterator<Item = &str>| {
-        let padded = cells
-            .zip(&widths)
-            .map(|(cell, &width)| format!("{cell:<width$}  "));
-        let line: String = padded.collect();
-        line.trim_end().to_owned() + "\n"
-    };
-    let mut text = line(&mut head.iter().copied());
-    for row in rows {
-        text += &line(&mut row.iter().map(String::as_str));
+    let mut table = Table::new();
+    table.load_style(presets::NOTHING).set_header(head).add_rows(rows);
+    for column in table.column_iter_mut() {
+        column.set_padding((0, 2));
     }
-    text
+    table.trim_fmt() + "\n"
 }
 
 /// Returns a column's value as printable text, or an empty string for NULL.
@@ -63,4 +50,11 @@ fn json(column: &Column, value: &Value) -> Json {
         .then(|| text.parse::<serde_json::Number>().ok())
         .flatten();
     number.map_or(Json::String(text), Json::Number)
+}
+
+#[cfg(test)]
+#[test]
+fn columns_are_aligned_by_their_displayed_width() {
+    let rows = [["注文", "done"], ["t", ""]].map(|row| row.map(String::from).to_vec());
+    assert_eq!(grid(&["TABLE", "STATE"], &rows), "TABLE  STATE\n注文   done\nt\n");
 }

@@ -3,6 +3,7 @@
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
+use bytesize::ByteSize;
 use ilmenite_ddl::JobRow;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use mysql_async::prelude::Queryable;
@@ -90,14 +91,6 @@ pub(super) fn progress_line(job: &JobRow) -> (f64, String) {
     (p.percent, line)
 }
 
-fn human_bytes(bytes: u64) -> String {
-    match bytes {
-        0..=0xf_ffff => format!("{} KiB", bytes >> 10),
-        0x10_0000..=0x3fff_ffff => format!("{} MiB", bytes >> 20),
-        _ => format!("{:.1} GiB", bytes as f64 / (1u64 << 30) as f64),
-    }
-}
-
 fn percentile(sorted: &[u32], p: f64) -> f64 {
     match sorted.len() {
         0 => 0.0,
@@ -136,7 +129,7 @@ pub(super) fn print_jobs(jobs: &[JobRow]) {
             job.job_id.to_string(),
             indexes.join(", "),
             cost.entries.to_string(),
-            human_bytes(cost.bytes),
+            ByteSize(cost.bytes).to_string(),
             cost.objects.to_string(),
         ])
     });

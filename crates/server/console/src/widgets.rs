@@ -21,15 +21,7 @@ pub(crate) fn count(number: f64) -> String {
 
 /// Formats a size, such as `12.3 MiB`.
 pub(crate) fn size(bytes: f64) -> String {
-    let units = ["bytes", "KiB", "MiB", "GiB", "TiB"];
-    let mut number = bytes.max(0.0);
-    let mut unit = 0;
-    while number >= 1024.0 && unit + 1 < units.len() {
-        number /= 1024.0;
-        unit += 1;
-    }
-    let digits = usize::from(unit > 0 && number < 100.0);
-    format!("{number:.digits$} {}", units[unit])
+    bytesize::ByteSize(bytes as u64).to_string()
 }
 
 /// Formats a size and its limit, such as `12.3 MiB of 1.0 GiB`.
@@ -249,7 +241,7 @@ mod tests {
         );
         assert_eq!(
             [0.0, 1023.0, 1536.0, 3.0e9].map(size),
-            ["0 bytes", "1023 bytes", "1.5 KiB", "2.8 GiB"]
+            ["0 B", "1023 B", "1.5 KiB", "2.8 GiB"]
         );
         assert_eq!(
             [0.25, 59.9, 125.0, 7265.0, 180_000.0].map(duration),

@@ -169,23 +169,12 @@ pub async fn find_files(uri: &str, cancel: &CancellationToken) -> Result<Vec<Sou
 
 /// Percent-decodes a segment of a URI path. Returns `None` if the result is not UTF-8.
 fn decoded(part: &str) -> Option<String> {
-    let mut bytes = Vec::with_capacity(part.len());
-    let mut rest = part.as_bytes();
-    while let [first, others @ ..] = rest {
-        let digits = others.get(..2).and_then(|two| std::str::from_utf8(two).ok());
-        let byte = digits.and_then(|two| u8::from_str_radix(two, 16).ok());
-        match (first, byte) {
-            (b'%', Some(byte)) => {
-                bytes.push(byte);
-                rest = &others[2..];
-            }
-            _ => {
-                bytes.push(*first);
-                rest = others;
-            }
-        }
-    }
-    String::from_utf8(bytes).ok()
+    Some(
+        percent_encoding::percent_decode_str(part)
+            .decode_utf8()
+            .ok()?
+            .into_owned(),
+    )
 }
 
 /// Returns whether `name` matches the glob pattern.
@@ -245,6 +234,12 @@ fn one_of(pattern: &[char], letter: char) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_two_hexadecimal_digits_are_an_escape() {
+        assert_eq!(decoded("a%20%C3%A4%+1%").as_deref(), Some("a ä%+1%"));
+        assert_eq!(decoded("%ff"), None);
+    }
 
     #[test]
     fn glob_patterns_match_file_names() {
