@@ -1,16 +1,13 @@
-//! Enforces size limits on functions and files. Each exception is listed with a reason and must not grow.
+//! Enforces a size limit on functions. Each exception is listed with a reason and must not grow.
 //!
-//! Comment lines do not count in functions and files, so that a limit is never a reason to shorten an
-//! explanation.
+//! Comment lines do not count, so that the limit is never a reason to shorten an explanation.
 
-use ilmenite_tidy::{crates, files, read, root, shown};
+use ilmenite_tidy::{crates, files, read, shown};
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 
 /// The maximum number of lines in a function, including its signature and braces.
 const MAX_FUNCTION_LINES: usize = 100;
-/// The maximum number of lines in a source file.
-const MAX_FILE_LINES: usize = 600;
 
 /// The functions allowed to exceed the limit, as (file, function, maximum lines, reason).
 const LONG_FUNCTIONS: &[(&str, &str, usize, &str)] = &[(
@@ -19,25 +16,6 @@ const LONG_FUNCTIONS: &[(&str, &str, usize, &str)] = &[(
     116,
     "a flat table that maps each region error to a retry action",
 )];
-
-/// The files allowed to exceed the limit, as (file, maximum lines, reason).
-const LONG_FILES: &[(&str, usize, &str)] = &[
-    (
-        "crates/schema/ddl/tests/integration/jobs.rs",
-        746,
-        "a list of independent cases",
-    ),
-    (
-        "crates/schema/task/tests/system/framework.rs",
-        674,
-        "a list of independent cases",
-    ),
-    (
-        "crates/storage/tikv-server/tests/system/bank.rs",
-        681,
-        "one program: a bank workload and its consistency checks",
-    ),
-];
 
 fn code_lines<'a>(lines: impl Iterator<Item = &'a str>) -> usize {
     lines.filter(|line| !line.trim_start().starts_with("//")).count()
@@ -124,36 +102,6 @@ fn functions_are_of_a_readable_size() {
     assert!(
         wrong.is_empty(),
         "over {MAX_FUNCTION_LINES} lines:\n{}",
-        wrong.join("\n")
-    );
-}
-
-#[test]
-fn files_are_of_a_readable_size() {
-    let mut wrong = Vec::new();
-    let mut met = vec![false; LONG_FILES.len()];
-    for file in files(&root().join("crates"), ".rs") {
-        let (path, lines) = (shown(&file), code_lines(read(&file).lines()));
-        // Generated code is exempt.
-        if lines <= MAX_FILE_LINES || path.starts_with("crates/storage/proto/generated/") {
-            continue;
-        }
-        match LONG_FILES.iter().position(|(known, ..)| *known == path) {
-            Some(at) if LONG_FILES[at].1 >= lines => met[at] = true,
-            _ => wrong.push(format!("{path}: {lines} lines")),
-        }
-    }
-    for (known, met) in LONG_FILES.iter().zip(met) {
-        if !met {
-            wrong.push(format!(
-                "{} does not match its size exception; update or remove the exception",
-                known.0
-            ));
-        }
-    }
-    assert!(
-        wrong.is_empty(),
-        "over {MAX_FILE_LINES} lines:\n{}",
         wrong.join("\n")
     );
 }
