@@ -23,6 +23,8 @@ class Slice:
     tests: str | None = None
     # Shell commands, in which $programs is the directory of the debug build and $seed the seed of the run.
     commands: tuple[str, ...] = ()
+    # Commands that only a search runs, because the seeds that they reach depend on the machine's speed.
+    searches: tuple[str, ...] = ()
 
 
 def modules(*names: str) -> str:
@@ -36,13 +38,13 @@ SLICES = [
     Slice("schema", "(alter|backfill|backup|catalog|ddl|node|stats|table|task)/"),
     Slice("simulated-tikv", "sim/system tikv::"),
     Slice("simulated-scale", "sim/system scale::"),
-    Slice("simulator", "sim/", ('"$programs/ilmenite-sim" --minutes 3',)),
+    Slice("simulator", "sim/", searches=('"$programs/ilmenite-sim" --minutes 3',)),
     Slice("storage", "(embedded|fjall-internals|locks|store|ship|sort)/"),
     Slice("files", "(objstore|formats)/", ("scripts/object-stores",)),
     Slice(
         "tikv",
         "(tikv|tikv-server|proto|coprocessor)/",
-        ("cargo test --locked -p ilmenite-interop --test tikv_client",),
+        ("cargo test --manifest-path crates/dev/interop/Cargo.toml --target-dir target/interop",),
     ),
     Slice("sql", "frontend/"),
     Slice("blocking", modules("change_kinds::no_statement_queues.*one_node")),
@@ -87,7 +89,7 @@ SLICES = [
     Slice(
         "queries",
         modules("oracle"),
-        (
+        searches=(
             f"{ORACLE} --minutes 1 --family beside-nodes",
             f'{ORACLE} --minutes 2 --family beside-mysql --peer "$ILMENITE_MYSQLD"',
         ),
@@ -170,7 +172,8 @@ def run_slice(part: Slice, binaries: list[Binary], environment: dict[str, str]) 
             steps.append((binary.label, ["scripts/timed-tests", "--locked", *binary.selection, "--", *options]))
     if part.tests is not None and not steps:
         return ["its pattern matches no test"]
-    steps += [(command, ["bash", "-c", command]) for command in part.commands]
+    commands = part.commands + (part.searches if "ILMENITE_SEARCH" in environment else ())
+    steps += [(command, ["bash", "-c", command]) for command in commands]
     return [name for name, command in steps if subprocess.call(command, env=environment) != 0]
 
 
@@ -178,17 +181,22 @@ def main() -> int:
     names = [part.name for part in SLICES]
     parser = argparse.ArgumentParser(prog="scripts/test-long", description="Runs slices of the long test tier.")
     parser.add_argument("slices", nargs="+", choices=[*names, "all"], metavar="SLICE", help=", ".join([*names, "all"]))
-    chosen = parser.parse_args().slices
+    parser.add_argument("--search", action="store_true", help="draw new seeds, and save the findings in target/findings")
+    arguments = parser.parse_args()
+    chosen = arguments.slices
     binaries = build_binaries()
-    programs = os.path.join(os.environ.get("CARGO_TARGET_DIR", "target"), "debug")
+    target = os.environ.get("CARGO_TARGET_DIR", "target")
+    programs, findings = os.path.join(target, "debug"), os.path.abspath(os.path.join(target, "findings"))
     summary, passed = [], True
     for part in SLICES:
         if part.name not in chosen and "all" not in chosen:
             continue
-        seed = os.environ.get("ILMENITE_TEST_SEED", str(secrets.randbelow(1 << 32)))
-        repeat = f"ILMENITE_TEST_SEED={seed} scripts/test-long {part.name}"
+        seed = os.environ.get("ILMENITE_TEST_SEED", str(secrets.randbelow(1 << 32) if arguments.search else 1))
+        repeat = f"ILMENITE_TEST_SEED={seed} scripts/test-long {'--search ' * arguments.search}{part.name}"
         print(f"test-long: {repeat}", flush=True)
         variables = {"ILMENITE_TEST_TIER": "long", "ILMENITE_TEST_SEED": seed, "seed": seed, "programs": programs}
+        if arguments.search:
+            variables["ILMENITE_SEARCH"] = findings
         began = time.monotonic()
         failed = run_slice(part, binaries, os.environ | variables)
         minutes = (time.monotonic() - began) / 60
@@ -199,6 +207,8 @@ def main() -> int:
         passed = passed and not failed
     if len(summary) > 1:
         print("", *summary, sep="\n")
+    if arguments.search and os.path.isdir(findings):
+        print(f"test-long: {findings} has {len(os.listdir(findings))} findings")
     return 0 if passed else 1
 
 

@@ -76,7 +76,7 @@ pub async fn fulltext(settings: SeededRunSettings) -> Result<Vec<String>, String
     for (reason, count) in tally.explained {
         println!("{count:>8} explained: {reason}");
     }
-    Ok(differences)
+    crate::search::record_severe("fulltext", differences)
 }
 
 struct Comparison<'t> {

@@ -93,7 +93,7 @@ pub async fn histories(settings: HistorySettings) -> Result<Vec<String>, String>
     for (what, count) in tally.counts {
         println!("{count:>8} {what}");
     }
-    Ok(tally.differences)
+    crate::search::record_severe("histories", tally.differences)
 }
 
 async fn run_one(

@@ -21,7 +21,7 @@
 //! - [`collation_order`] compares the order and equality of characters with MySQL or MariaDB, for each
 //!   collation.
 //! - [`type_pairs`] compares every function on every pair of types with MySQL or MariaDB.
-//! - [`reduce`] minimizes a failing case.
+//! - [`reduce`] minimizes a failing case, and [`search`] decides whether it fails the run.
 //! - [`server`] starts the servers, [`client`] sends statements to them, and [`time_zones`] loads time zone
 //!   data into the reference servers. Other crates start MySQL and MariaDB through [`Mysqld`].
 //!
@@ -49,6 +49,7 @@ mod rewrite;
 mod rng;
 mod round;
 mod run;
+mod search;
 mod seeded_run;
 mod server;
 mod syntax;

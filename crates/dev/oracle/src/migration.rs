@@ -25,6 +25,8 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Instant;
 
+use crate::client::Client;
+use crate::search::{self, Severity};
 use crate::server::Server;
 use scenario::Scenario;
 use source::SourceServer;
@@ -97,7 +99,17 @@ pub async fn migrations(settings: MigrationSettings) -> Result<Vec<String>, Stri
         }
         let report = format!("seed {seed} ({:.1} s): {verdict}", began.elapsed().as_secs_f64());
         println!("{report}");
-        failures.extend(has_failed.then_some(report));
+        if has_failed {
+            let has_crashed = !Client::new(target.place.clone()).answers().await;
+            let is_severe = has_crashed || matches!(outcome, Err(Failure::Silent(_)));
+            let severity = if is_severe {
+                Severity::Severe
+            } else {
+                Severity::Minor
+            };
+            let finding = format!("-- {report}\n{}", transcript.text());
+            failures.extend(search::record("migrations", severity, finding)?.map(|_| report));
+        }
         target.kill().await?;
     }
     println!(

@@ -78,5 +78,5 @@ pub async fn programs(settings: ProgramSettings) -> Result<Vec<String>, String> 
          {} unexplained differences",
         reports.len()
     );
-    Ok(reports)
+    crate::search::record_severe("programs", reports)
 }

@@ -12,6 +12,7 @@ use crate::generator::Dialect;
 use crate::plain_plan::{PLAIN_PLAN_AGREES, PlainPlan};
 use crate::reduce::Reducer;
 use crate::round::{COUNTER, Round, Theme, script};
+use crate::search::{self, Severity};
 use crate::server::{Server, StoreKind, processor_time};
 use crate::tree::{Style, Tree};
 
@@ -405,16 +406,23 @@ impl Findings {
             .settings
             .theme
             .map(|theme| format!(" --theme {theme:?}").to_lowercase());
-        let family = family.to_owned() + &theme.unwrap_or_default();
+        let theme = theme.unwrap_or_default();
         let script = format!(
-            "-- {:?}: {} (minimized in {:.0?}); reproduce with: --family {family} --seed {seed} \
+            "-- {:?}: {} (minimized in {:.0?}); reproduce with: --family {family}{theme} --seed {seed} \
              --replay\n{script}",
             case.way,
             found.kind,
             began.elapsed()
         );
         println!("{script}");
-        self.scripts.push(script);
+        let is_minor =
+            self.settings.family == ComparisonTarget::BesideMysql && case.is_query() && !found.is_fault();
+        let severity = if is_minor {
+            Severity::Minor
+        } else {
+            Severity::Severe
+        };
+        self.scripts.extend(search::record(family, severity, script)?);
         Ok(true)
     }
 }

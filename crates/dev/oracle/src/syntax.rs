@@ -65,7 +65,7 @@ pub async fn syntax(settings: SeededRunSettings) -> Result<Vec<String>, String> 
         println!("{count:7} {verdict}");
     }
     println!("{:7} groups of unexplained differences", run.reports.len());
-    Ok(run.reports.into_values().collect())
+    crate::search::record_severe("syntax", run.reports.into_values())
 }
 
 /// Returns the cause of the first excuse that explains a difference.

@@ -45,17 +45,15 @@ pub fn rounds(fast: u64, long: u64) -> u64 {
 
 /// Returns the random seed of a test, and prints it so that a failure can be reproduced.
 ///
-/// The seed is `ILMENITE_TEST_SEED` if that is set. Otherwise, it is fixed in the fast tier, so that the
-/// result depends only on the code, and new on each run in the long tier.
+/// The seed is `ILMENITE_TEST_SEED` if that is set, as in a search. Otherwise it is fixed, so that the result depends
+/// only on the code.
 ///
 /// # Panics
 ///
 /// Panics if `ILMENITE_TEST_SEED` is not a number.
 pub fn seed() -> u64 {
-    use std::hash::{BuildHasher, RandomState};
-
     let seed = match env::var("ILMENITE_TEST_SEED") {
-        Err(VarError::NotPresent) => by_tier(1, RandomState::new().hash_one(()) >> 16),
+        Err(VarError::NotPresent) => 1,
         text => text
             .ok()
             .and_then(|text| text.parse().ok())

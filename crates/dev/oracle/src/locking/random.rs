@@ -8,6 +8,7 @@ use super::divergence::TracePair;
 use super::runner::InterleavingRunner;
 use super::verdict::{LockVerdict, VerdictCounts};
 use super::{LockingServers, LockingSettings, NEEDS_MYSQL, generator, script, serial};
+use crate::search;
 
 /// The number of failures of each class that are reduced. Only the seeds of further failures are printed.
 const REDUCED_PER_CLASS: usize = 5;
@@ -53,7 +54,7 @@ pub async fn random_interleavings(
                     false => format!("# {}: {}", verdict.description(), pair.case.name),
                 };
                 println!("{report}");
-                reports.push(report);
+                reports.extend(search::record("locks", verdict.severity(), report)?);
             } else if is_single {
                 println!("{}", format_report(verdict, &pair));
             }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::search::Severity;
+
 /// The classes from `MissingWait` on are failures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum LockVerdict {
@@ -34,6 +36,13 @@ pub(super) enum LockVerdict {
 impl LockVerdict {
     pub(super) fn is_failure(self) -> bool {
         self >= Self::MissingWait
+    }
+
+    pub(super) fn severity(self) -> Severity {
+        match self {
+            Self::ExtraWait | Self::ExtraDeadlock => Severity::Minor,
+            _ => Severity::Severe,
+        }
     }
 
     pub(super) fn needs_serial_check(self) -> bool {

@@ -100,7 +100,7 @@ fn assert_reaches(seeds: &[u64], marks: &[&str]) {
     panic!("no seed reaches {missing:?}; find another with: ilmenite-sim --seeds 0..1000 --mark NAME");
 }
 
-/// Runs consecutive seeds from the seed of the test run, which is new on each run of the long tier.
+/// Runs consecutive seeds from the seed of the test run, which is new in a search.
 #[test]
 fn new_seeds_pass() {
     let from = ilmenite_testkit::seed();
