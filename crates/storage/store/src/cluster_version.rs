@@ -38,7 +38,7 @@ pub const SAFE_DEFAULTS: ClusterVersion = ClusterVersion {
     number: 8,
     enables: "table expressions and type changes in a time zone other than UTC; LINEAR partitioning, and MySQL's placement of rows in \
               HASH and KEY partitions; validating the foreign keys of recovered and restored tables; erasing values from \
-              row keys; backup format 6",
+              row keys; parallel backfills; backup format 6",
 };
 
 /// All versions at which this program runs, in order and without gaps.
