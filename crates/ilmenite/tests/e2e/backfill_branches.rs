@@ -171,3 +171,63 @@ async fn branches_run_on_all_nodes_and_outlive_any_of_them() {
         assert_same(&contents(conn).await, &before, "the undo");
     }
 }
+
+/// Runs `change` while a file's backfill adds 10 to `n`, and returns the file's outcome.
+async fn outcome_despite(conn: &mut Conn, workers: u32, change: &str) -> String {
+    run(
+        conn,
+        "DROP TABLE IF EXISTS t; CREATE TABLE t (id INT PRIMARY KEY, r INT NOT NULL, n INT, m INT)",
+    )
+    .await;
+    run(conn, &fill("t", 400, "401 - id, 0, 0")).await;
+    run(
+        conn,
+        &format!("ANALYZE TABLE t; SET tidb_ddl_reorg_worker_cnt = {workers}"),
+    )
+    .await;
+    let text = format!("BATCH LIMIT {} UPDATE t SET n = n + 10", 8 / workers.min(2));
+    let id = submit(conn, &format!("{workers} {change}"), &text).await;
+    job::wait_for(conn, id, 120, "progress", |job| job.row_count > 0).await;
+    run(conn, change).await;
+    job::wait_for(conn, id, 120, "the end", |job| {
+        job.is_over() || job.row_count > 400
+    })
+    .await;
+    assert!(job::by_id(conn, id).await.row_count <= 400, "{change}");
+    control(conn, "WAIT FOR", id).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn file_changes_each_row_once_or_fails_if_another_client_alters_its_table() {
+    let mut server = Server::start().await;
+    slow_down(&mut server).await;
+    let conn = &mut server.connect().await;
+    for workers in [1, 4] {
+        for change in [
+            "ALTER TABLE t DROP PRIMARY KEY, ADD PRIMARY KEY (r)",
+            "ALTER TABLE t MODIFY id VARCHAR(20) NOT NULL",
+            "ALTER TABLE t DROP PRIMARY KEY",
+        ] {
+            assert_eq!(
+                outcome_despite(conn, workers, change).await,
+                "successful",
+                "{change}"
+            );
+            assert_eq!(rows(conn, "SELECT DISTINCT n FROM t").await, [["10"]], "{change}");
+        }
+        let swap = "ALTER TABLE t RENAME COLUMN n TO old, RENAME COLUMN m TO n";
+        let outcome = outcome_despite(conn, workers, swap).await;
+        // On a slow machine, the backfill can end first.
+        let is_applied = outcome == "successful";
+        assert!(
+            is_applied || outcome.contains("has replaced test.t.n"),
+            "{outcome}"
+        );
+        let old = if is_applied { "10" } else { "0" };
+        assert_eq!(
+            rows(conn, "SELECT DISTINCT old, n FROM t").await,
+            [[old, "0"]],
+            "{outcome}"
+        );
+    }
+}

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use ilmenite_base::ErrorClass;
 use ilmenite_catalog::{ReferentialAction, SchemaView, TableRef};
 use ilmenite_codec::key::record_range;
 use ilmenite_error::{Error, Result};
@@ -23,6 +24,7 @@ use ilmenite_store::KeyRange;
 use ilmenite_table::{changes_unique_key, moving_column, referenced_columns};
 use ilmenite_types::{FieldFlags, FieldType};
 
+use crate::name_bindings::NameBindings;
 use crate::refused;
 
 pub struct BackfillPlan {
@@ -40,6 +42,9 @@ pub struct BackfillPlan {
     pub(crate) calls_functions: bool,
     /// Whether the change of a row neither affects nor depends on that of another, so that ranges can run concurrently.
     pub(crate) has_independent_rows: bool,
+    /// The definitions of the target and the other tables, apart from temporary ones.
+    tables: Vec<TableRef>,
+    pub(crate) bindings: NameBindings,
     uses_temporary_table: bool,
 }
 
@@ -317,6 +322,10 @@ impl BackfillPlan {
         if ctx.temp_tables.has(table.id) || table.ends_with_transaction {
             return Err("its target is a temporary table".into());
         }
+        let scanned = scans_of(whole).into_iter().map(|scan| scan.table.clone());
+        let (temporary, tables): (Vec<_>, Vec<_>) = scanned
+            .chain([table.clone()])
+            .partition(|it| ctx.temp_tables.has(it.id));
         Ok(BackfillPlan {
             database: target.database.clone(),
             table: table.clone(),
@@ -327,9 +336,9 @@ impl BackfillPlan {
             source_types: Vec::new(),
             calls_functions: whole.calls_stored_functions(),
             has_independent_rows: false,
-            uses_temporary_table: scans_of(whole)
-                .iter()
-                .any(|scan| ctx.temp_tables.has(scan.table.id)),
+            bindings: NameBindings::new(&ctx.schema(), whole, &tables),
+            tables,
+            uses_temporary_table: !temporary.is_empty(),
         })
     }
 
@@ -415,6 +424,22 @@ impl BackfillPlan {
         };
         (self.statement, self.ranges) = (statement, ranges.unwrap_or_else(|| all_rows(&self.table)));
         Ok(Ok(self))
+    }
+
+    /// Fails with a transient error if a table has another definition in `view`, for which this plan may be wrong. The job
+    /// then plans again, and continues from its checkpoint.
+    pub(crate) fn check_current(&self, view: &SchemaView) -> Result<()> {
+        let has_changed = |table: &&TableRef| {
+            view.table_by_id(table.id)
+                .is_none_or(|now| now.update_ts != table.update_ts)
+        };
+        match self.tables.iter().find(has_changed) {
+            Some(table) => Err(Error::other(
+                ErrorClass::Transient,
+                format!("another statement has changed the definition of {}", table.name),
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Fails if the statement needs the present session.

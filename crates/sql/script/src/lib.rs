@@ -14,6 +14,7 @@
 mod backfill_plan;
 mod classification;
 mod job;
+mod name_bindings;
 mod reader;
 mod reversal;
 mod revert;

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use ilmenite_base::ErrorClass;
 use ilmenite_error::{Error, Result, code};
-use ilmenite_executor::{BackfillBatch, BatchInput, BatchRange, PinnedTables, ScannedRows};
+use ilmenite_executor::{BackfillBatch, BatchInput, BatchRange, ScannedRows};
 use ilmenite_parser::{ParsedStatement, Statement, sql};
 use ilmenite_store::{KeyRange, KvBatch, ScanOptions};
 use ilmenite_table::{ByteRateLimiter, RowMoves};
@@ -41,14 +42,7 @@ impl Runner {
             Some(cursor) => cursor,
             None => Box::pin(self.begin_backfill(&as_parsed(statement, parsed), &plan)).await?,
         };
-        cursor.follow(&plan.table)?;
-        if cursor
-            .selection
-            .as_ref()
-            .is_some_and(|selection| selection.types != plan.source_types)
-        {
-            return Err(cannot_continue("the columns that it reads have changed"));
-        }
+        cursor.adopt(&plan)?;
         Box::pin(self.backfill_in_branches(parsed, &plan, &mut cursor, max_rows)).await?;
         let batch = as_parsed(&plan.statement, parsed);
         self.run_batches((&batch, &plan), &mut cursor, &mut BatchSize::new(max_rows))
@@ -140,6 +134,7 @@ impl Runner {
                     .count(),
             ),
             selection: None,
+            bindings: plan.bindings.clone(),
             span: Span::default(),
             later_spans: Vec::new(),
             now_micros: self.statement_time(),
@@ -308,7 +303,10 @@ impl Runner {
         size: usize,
     ) -> Result<Option<ExecutedBatch>> {
         let Some(input) = self.next_input(&mut next, plan, size).await? else {
-            return Ok(None);
+            // The keys of a table that has been replaced may be gone.
+            return plan
+                .check_current(&self.session.engine.catalog.view())
+                .map(|()| None);
         };
         let (began, selection) = (Instant::now(), next.selection.as_ref());
         let snapshot = selection
@@ -316,20 +314,22 @@ impl Runner {
             .map(|selection| selection.snapshot);
         let batch = BackfillBatch::new(input, snapshot);
         let waits = size == 1 && !self.task.runs_branches;
-        let changed_rows = self
+        let executed = self
             .execute_batch(statement, batch.clone(), next.now_micros, waits)
-            .await?;
+            .await;
+        // An outdated plan can also be the cause of an error.
+        if !executed
+            .as_ref()
+            .is_err_and(|error| error.class() == ErrorClass::Cancelled)
+        {
+            plan.check_current(&self.session.engine.catalog.view())?;
+        }
+        let changed_rows = executed?;
         let scanned = self.scanned_by(&batch, plan).await?;
         (next.span.rest.start, next.scanned_rows) = (scanned.end, next.scanned_rows + scanned.count as u64);
         next.first_id = next.first_id.or(self.recorder()?.generated_id);
-        let replaced = || cannot_continue(format_args!("another statement has replaced {}", plan.table.name));
-        let table = self.session.txn.pinned(plan.table.id).ok_or_else(replaced)?;
-        next.follow(&table)?;
-        // A new trigger or key could make the result depend on the order of the branches.
-        if self.task.runs_branches && table.update_ts != plan.table.update_ts {
-            return Err(Error::schema_changed());
-        }
         self.check_no_row_moved(&next, plan).await?;
+        let table = &plan.table;
         let references_itself = table.foreign_keys.relatives().any(|id| id == table.id);
         let is_independent = !plan.calls_functions && table.triggers.is_empty() && !references_itself;
         Ok(Some(ExecutedBatch {

@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::backfill::as_parsed;
 use super::batch_size::BatchSize;
-use super::cursor::{BackfillCursor, Span, cannot_continue};
+use super::cursor::{BackfillCursor, Span};
 use super::{Checkpoint, Runner, failpoint, is_lock_conflict};
 use crate::backfill_plan::BackfillPlan;
 use crate::refused;
@@ -113,10 +113,7 @@ impl Runner {
         let head = self.task.journal.commit(&catalog, open).await?;
         self.supervise_branches(&head).await?;
         *cursor = cursor_of(&self.checkpoint)?;
-        // A branch whose keys were gone before it began has run no batch that could notice.
-        let view = catalog.view();
-        let replaced = || cannot_continue(format_args!("another statement has replaced {}", plan.table.name));
-        cursor.follow(view.table_by_id(plan.table.id).ok_or_else(replaced)?)
+        Ok(())
     }
 
     /// Returns the spans that earlier branches have left, or else about `count` parts of the cursor's only span.
@@ -310,6 +307,7 @@ impl Runner {
         self.recorder()?.journal = self.task.journal.clone();
         (self.checkpoint, self.state) = (Checkpoint::of(&head.state)?, head.state);
         let mut cursor = cursor_of(&self.checkpoint)?;
+        cursor.adopt(statement.1)?;
         self.run_batches(statement, &mut cursor, size).await
     }
 

@@ -8,6 +8,7 @@ use ilmenite_types::FieldType;
 use serde::{Deserialize, Serialize};
 
 use crate::backfill_plan::BackfillPlan;
+use crate::name_bindings::NameBindings;
 use crate::refused;
 
 /// The position of a backfill.
@@ -23,6 +24,9 @@ pub(super) struct BackfillCursor {
     pub row_moves: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selection: Option<Selection>,
+    /// The meanings of the statement's names at the start.
+    #[serde(default)]
+    pub bindings: NameBindings,
     #[serde(flatten)]
     pub span: Span,
     /// The spans that follow, if branches have left several.
@@ -127,8 +131,26 @@ impl BackfillCursor {
         self.later_spans = spans;
     }
 
+    /// Fails if a later `plan` of the statement would not continue the same change.
+    pub(super) fn adopt(&mut self, plan: &BackfillPlan) -> Result<()> {
+        self.follow(&plan.table)?;
+        if let Some(name) = self.bindings.changed_name(&plan.bindings) {
+            return Err(cannot_continue(format_args!(
+                "another statement has replaced {name}"
+            )));
+        }
+        if self
+            .selection
+            .as_ref()
+            .is_some_and(|selection| selection.types != plan.source_types)
+        {
+            return Err(cannot_continue("the columns that it reads have changed"));
+        }
+        Ok(())
+    }
+
     /// Fails if a schema change may have given the table's rows other keys. Adding or dropping partitions does not.
-    pub(super) fn follow(&mut self, table: &TableInfo) -> Result<()> {
+    fn follow(&mut self, table: &TableInfo) -> Result<()> {
         let ids = Vec::from_iter(table.physical_ids());
         let has_new = ids.iter().max() > self.layout.1.as_ref();
         let has_lost = self.partitions.is_empty() || !self.partitions.iter().all(|id| ids.contains(id));
