@@ -181,7 +181,7 @@ def main() -> int:
     names = [part.name for part in SLICES]
     parser = argparse.ArgumentParser(prog="scripts/test-long", description="Runs slices of the long test tier.")
     parser.add_argument("slices", nargs="+", choices=[*names, "all"], metavar="SLICE", help=", ".join([*names, "all"]))
-    parser.add_argument("--search", action="store_true", help="draw new seeds, and save the findings in target/findings")
+    parser.add_argument("--search", action="store_true", help="draw new seeds, and save the findings")
     arguments = parser.parse_args()
     chosen = arguments.slices
     binaries = build_binaries()
