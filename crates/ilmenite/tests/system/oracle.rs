@@ -15,13 +15,6 @@ use crate::support::mysqld_program;
 /// The oracle skips the seeds that it has not reached within its time budget, so the budget must not run out.
 const TIME_BUDGET: Duration = Duration::from_secs(24 * 3600);
 
-/// The expected failures of the conversions that `known-bugs.md` lists.
-const KNOWN_BUGS_OF_SEED_37: [&str; 3] = [
-    "DELETE FROM t0 WHERE t0.c3 ORDER BY id;\n--   error 1292",
-    "ON a113.c3 SET t0.c4 = 1;\n--   error 1292",
-    "SELECT CAST(SHA1(1) AS TIME(1)) AS x0 FROM t0 AS a25;\n--   1 rows\n--   00:03:56.0",
-];
-
 /// Returns `count` consecutive seeds, which start `offset` after the seed of the test run.
 fn seeds(offset: u64, count: u64) -> Range<u64> {
     let first = seed() + offset;
@@ -41,15 +34,7 @@ async fn check_queries(family: ComparisonTarget, store: StoreKind, rounds: u64) 
         without: Vec::new(),
         verbose: false,
     };
-    let mut found = ilmenite_oracle::run(settings).await.expect("the run completes");
-    if family == ComparisonTarget::BesideMysql && seeds(0, rounds).contains(&37) {
-        for statement in KNOWN_BUGS_OF_SEED_37 {
-            let at = found.iter().position(|script| script.contains(statement));
-            found.remove(
-                at.unwrap_or_else(|| panic!("{statement} equals MySQL now; delete its expected failure")),
-            );
-        }
-    }
+    let found = ilmenite_oracle::run(settings).await.expect("the run completes");
     assert!(found.is_empty(), "{}", found.join("\n"));
 }
 

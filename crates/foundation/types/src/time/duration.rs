@@ -8,6 +8,9 @@ use super::parse::fraction_tenths;
 use super::{DateFlags, MAX_FSP, Time, TimeKind, scaled_decimal, write_fraction};
 use crate::{Decimal, Error, Result};
 
+/// The length from which a string given for a TIME can be a datetime.
+const MIN_DATETIME_BYTES: usize = 12;
+
 /// A TIME value from -838:59:59 to 838:59:59, held in microseconds. Equality, ordering and hashing ignore the
 /// fractional precision.
 #[derive(Debug, Clone, Copy)]
@@ -154,12 +157,12 @@ impl Duration {
         }
     }
 
-    /// Returns whether a string given for a TIME looks like a full datetime: either a long run of digits, or
-    /// a date and a time separated by a space.
+    /// Returns whether MySQL reads a string given for a TIME as a datetime. It has at least 12 bytes, and is
+    /// either a long run of digits, or a date that a space follows.
     pub fn is_in_moment(text: &[u8]) -> bool {
         let text = text.trim_ascii();
         let digits = |text: &[u8]| text.iter().take_while(|b| b.is_ascii_digit()).count();
-        if text.len() < 12 {
+        if text.len() < MIN_DATETIME_BYTES {
             return false;
         }
         let date = text.iter().position(|b| *b == b' ').unwrap_or(text.len());
@@ -168,9 +171,7 @@ impl Duration {
             return digits(date) >= 12 || digits(date) == 8 && date[8] == b'T';
         }
         let mut parts = date.split(u8::is_ascii_punctuation);
-        parts.clone().count() == 3
-            && parts.all(|part| !part.is_empty() && digits(part) == part.len())
-            && digits(time.trim_ascii_start()) > 0
+        parts.clone().count() == 3 && parts.all(|part| !part.is_empty() && digits(part) == part.len())
     }
 
     /// Parses TIME strings such as '-12:34:56.789', '1 10:11:12', '12:34', '123456' and '56'. A datetime such
@@ -210,6 +211,13 @@ impl Duration {
             return Err(invalid());
         }
         let first = first.unwrap_or(0);
+        // MySQL tries a long string as a datetime first. It falls back to a time only after a delimiter, or if
+        // the first number is too large for any field of a date.
+        let is_delimiter = |byte: &u8| byte.is_ascii_punctuation() || byte.is_ascii_whitespace();
+        let ends_undelimited = body.get(at).is_some_and(|byte| !is_delimiter(byte));
+        if body.len() >= MIN_DATETIME_BYTES && ends_undelimited && first <= 999_999 {
+            return Err(invalid());
+        }
         let hours;
         let (mut days, mut minutes, mut seconds) = (0u64, 0u64, 0u64);
         let follows_digit = |at: usize, sep: u8| {

@@ -207,6 +207,11 @@ fn durations_are_parsed_rounded_and_clamped() {
         ("2024-01-02 03:04:05", 0, "03:04:05"),
         ("-1 00:00:01", 0, "-24:00:01"),
         (".5", 1, "00:00:00.5"),
+        ("356a192b791", 0, "00:03:56"),
+        ("-356aaaaaaaa", 0, "-00:03:56"),
+        ("356.aaaaaaaaaaaa", 0, "00:03:56"),
+        ("1234556aaaaaaa", 0, "123:45:56"),
+        ("2024-01-02 garbage", 0, "00:00:00"),
     ] {
         assert_eq!(read(text, fsp).unwrap().duration.to_string(), shown, "{text}");
     }
@@ -215,8 +220,15 @@ fn durations_are_parsed_rounded_and_clamped() {
         (over.duration.to_string().as_str(), over.overflow),
         ("838:59:59", true)
     );
-    assert!(read("12:60:00", 0).is_err());
-    assert!(read("x", 0).is_err());
+    for text in [
+        "12:60:00",
+        "x",
+        "356a192b7913",
+        "-356иииии",
+        "12:34:56 aaaaaaaaaaaa",
+    ] {
+        assert!(read(text, 0).is_err(), "{text}");
+    }
     assert!(read("12:34:56x", 0).unwrap().truncated);
     assert_eq!(
         Duration::from_number(-123456, 0).unwrap().duration.to_string(),
