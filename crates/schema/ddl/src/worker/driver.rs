@@ -8,7 +8,7 @@ use ilmenite_base::ErrorClass;
 use ilmenite_catalog::OwnerTerm;
 use ilmenite_store::rows::{StoredMetadataRow, encode};
 use ilmenite_store::{Check, Timestamp, Transaction, TxnMode};
-use ilmenite_task::{TaskError, TaskState};
+use ilmenite_task::TaskError;
 use tokio_util::sync::CancellationToken;
 
 use super::failure::StepFailures;
@@ -327,24 +327,23 @@ impl Worker {
     /// Pauses the job and its tasks, keeping the build's progress.
     async fn pause(&self, stored: &StoredMetadataRow<Job>, term: &OwnerTerm) -> StepResult<()> {
         for status in self.job_tasks(&stored.value).await? {
-            if !status.task.state.is_final() && status.task.state != TaskState::Paused {
-                let reason = TaskError::new(ErrorClass::Cancelled, "the job was paused");
-                match self.tasks.pause(status.task.id, reason, term).await {
-                    Ok(()) => {}
-                    // The task is already failing. The failure takes precedence over the pause, so the job
-                    // continues to its rollback.
-                    Err(ilmenite_task::Error::InvalidState { .. }) => {
-                        let mut next = stored.value.clone();
-                        next.state = JobState::Running;
-                        next.pause_reason.clear();
-                        self.write(stored, next, term, StepAction::JobOnly).await?;
-                        return Ok(());
-                    }
-                    Err(error) => return Err(error.into()),
-                }
+            let reason = TaskError::new(ErrorClass::Cancelled, "the job was paused");
+            match self.tasks.pause(status.task.id, reason, term).await {
                 // The task stops within seconds. If the server shuts down first, the next owner completes the
                 // pause.
-                self.tasks.wait(status.task.id, &self.stop).await?;
+                Ok(()) => drop(self.tasks.wait(status.task.id, &self.stop).await?),
+                // A task can end at any moment, so the state in `status` cannot decide this.
+                Err(ilmenite_task::Error::InvalidState { state, .. }) if state.is_final() => {}
+                // The task is already failing. The failure takes precedence over the pause, so the job
+                // continues to its rollback.
+                Err(ilmenite_task::Error::InvalidState { .. }) => {
+                    let mut next = stored.value.clone();
+                    next.state = JobState::Running;
+                    next.pause_reason.clear();
+                    self.write(stored, next, term, StepAction::JobOnly).await?;
+                    return Ok(());
+                }
+                Err(error) => return Err(error.into()),
             }
         }
         let mut next = stored.value.clone();
