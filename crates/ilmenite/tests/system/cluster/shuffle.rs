@@ -17,19 +17,23 @@ async fn small_builds_shuffle_in_memory_and_redo_the_ranges_of_a_killed_node() {
         }
         let unique = "ALTER TABLE t ADD UNIQUE INDEX u (b)";
         let deadline = Instant::now() + Duration::from_secs(300);
-        // Wait until the store has reported its region sizes, from which the planner estimates that the index
-        // fits in memory.
-        loop {
-            let told = format!("{:?}", rows(&mut conn, &format!("EXPLAIN {unique}")).await);
-            if told.contains("fit in the memory of 3 nodes") {
-                break;
+        // The planner estimates that the index fits in memory once the store has reported its region sizes. On a
+        // busy machine, the estimate can also time out, and the build then uses sorted runs.
+        let job = loop {
+            let plan = format!("{:?}", rows(&mut conn, &format!("EXPLAIN {unique}")).await);
+            if plan.contains("fit in the memory of 3 nodes") {
+                run(&mut conn, unique).await;
+                let id = job::newest(&mut conn).await.id;
+                let job = format!("FROM information_schema.ddl_jobs WHERE JOB_ID = {id}");
+                if crate::support::number(&mut conn, &format!("SELECT COUNT(EST_ROWS) {job}")).await == 1 {
+                    break job;
+                }
+                run(&mut conn, "ALTER TABLE t DROP INDEX u").await;
             }
-            assert!(Instant::now() < deadline, "{told}");
+            assert!(Instant::now() < deadline, "{plan}");
             tokio::time::sleep(Duration::from_millis(500)).await;
-        }
-        run(&mut conn, unique).await;
-        let id = job::newest(&mut conn).await.id;
-        let objects = format!("SELECT OBJECTS FROM information_schema.ddl_jobs WHERE JOB_ID = {id}");
+        };
+        let objects = format!("SELECT OBJECTS {job}");
         assert_eq!(crate::support::number(&mut conn, &objects).await, 0);
         let refused = crate::support::error(&mut conn, "ALTER TABLE t ADD UNIQUE INDEX same (c(9))").await;
         assert_eq!(refused.code, 1062, "{refused}");
