@@ -92,20 +92,41 @@ async fn read_unblocked(
 }
 
 impl TableAccess<'_> {
-    /// Returns whether `prefetch` applies to this scan. It must not lock rows that the scan might not reach.
+    /// Returns whether `prefetch` applies to this scan.
     pub(crate) fn may_prefetch(&self, rt: &Runtime<'_>) -> bool {
+        // The embedded store has no round trips to save, and neither have long ranges.
+        if rt.view.store.has_range_locks()
+            || self.prefetched.misses >= MAX_MISSES
+            || self.scan.scan_rows > BATCH_ROWS as f64
+        {
+            return false;
+        }
+        // A prefetch reports to no read tracker, and would miss the writes of stored programs between two rows.
+        if rt.reads.is_some() || rt.view.shared.is_some() {
+            return false;
+        }
+        self.reads_whole_ranges(rt) && self.takes_rows_from_ranges()
+    }
+
+    /// Returns whether the scan reaches every entry of its ranges, so that a prefetch locks no further row.
+    fn reads_whole_ranges(&self, rt: &Runtime<'_>) -> bool {
         let scan = self.scan;
-        !rt.view.store.has_range_locks()
-            && self.prefetched.misses < MAX_MISSES
-            && self.batch_range(rt).is_none()
-            && scan.scan_rows <= BATCH_ROWS as f64
-            && (scan.limit.is_none() && scan.limit_per_range.is_none() && scan.skip.is_none())
-            && (scan.fulltext.is_none() && !self.awaits_searches() && self.searches.is_empty())
-            && (!self.multi_valued && self.candidates.is_none() && scan.readers.bound_subqueries.is_empty())
-            && (rt.reads.is_none() && rt.view.shared.is_none())
-            && rt
-                .scan_lock(scan)
-                .is_none_or(|lock| self.wanted == usize::MAX && !lock.skips_locked())
+        if scan.limit.is_some() || scan.limit_per_range.is_some() || scan.skip.is_some() {
+            return false;
+        }
+        if self.batch_range(rt).is_some() {
+            return false;
+        }
+        rt.scan_lock(scan)
+            .is_none_or(|lock| self.wanted == usize::MAX && !lock.skips_locked())
+    }
+
+    /// Returns whether each entry of the ranges is one row, and no search, intersection or subquery chooses among them.
+    fn takes_rows_from_ranges(&self) -> bool {
+        if self.scan.fulltext.is_some() || self.awaits_searches() || !self.searches.is_empty() {
+            return false;
+        }
+        !self.multi_valued && self.candidates.is_none() && self.scan.readers.bound_subqueries.is_empty()
     }
 
     /// Replaces the prefetched entries by those of as many leading `ranges` as possible, and returns their number.

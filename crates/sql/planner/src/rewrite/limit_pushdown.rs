@@ -1,5 +1,13 @@
 //! Copies ORDER BY with LIMIT into a derived table and into the branches of UNION ALL, where an index may provide
 //! the order. Blocks are visited from the outside in, so one pass reaches any depth.
+//!
+//! ```sql
+//! SELECT * FROM (SELECT a FROM t) d ORDER BY a LIMIT 5
+//! SELECT * FROM (SELECT a FROM t ORDER BY a LIMIT 5) d ORDER BY a LIMIT 5
+//! ```
+//!
+//! An outer predicate that was not pushed down prevents the rewrite. For a vector search, such predicates are
+//! copied into the derived table together with the limit (`add_to_search`).
 
 use ilmenite_error::Result;
 use ilmenite_expr::{Comparer, Expr, Op};
