@@ -186,7 +186,7 @@ fn check_views_shown(ctx: &SessionContext, tables: &StatementTables) -> Result<(
     for named in tables.used() {
         let has = |privilege| ctx.check(privilege, &named.database, &named.name).is_ok();
         let is_hidden = named.found.view.is_some() && !has(Privilege::ShowView);
-        if is_hidden || (named.access.in_view && !named.access.tied && !has(Privilege::Select)) {
+        if is_hidden || (named.access.in_view && !named.access.by_foreign_key && !has(Privilege::Select)) {
             return Err(Error::view_no_explain());
         }
     }

@@ -405,7 +405,7 @@ fn same_tables(ctx: &SessionContext, tables: &StatementTables) -> Result<bool> {
             return Ok(false);
         };
         // Resolving the tables again reports the error, unless the statement needs only a READ lock.
-        if !named.access.tied
+        if !named.access.by_foreign_key
             && ctx
                 .check_own_locks(&view, &named.database, found, named.access.writes)
                 .is_err()

@@ -57,7 +57,7 @@ pub struct Access {
     /// tables.
     pub in_view: bool,
     /// Whether the table is included only because a foreign key links it to a written table.
-    pub tied: bool,
+    pub by_foreign_key: bool,
 }
 
 /// Returns the only table that a DML statement changes, or `None` if any table may be a target, as with a join.
@@ -131,17 +131,19 @@ impl StatementTables {
         let current = ctx.database.as_deref();
         let mut names = Vec::new();
         // The tables that may be written or locked come first.
-        let written = match (statement, only_target(statement)) {
-            (_, Some(target)) => {
-                add_names(target, current, &mut names);
-                names.len()
-            }
-            (Statement::Query(query), _) if query.locks.is_empty() => 0,
-            _ => usize::MAX,
-        };
+        let targets = only_target(statement).map(|target| {
+            add_names(target, current, &mut names);
+            names.len()
+        });
         add_names(statement, current, &mut names);
         let changes = KeyChanges::for_statement(statement);
-        if written != usize::MAX || !ctx.table_locks.hold() || matches!(statement, Statement::Query(_)) {
+        let written = match statement {
+            Statement::Query(query) if query.locks.is_empty() => Some(0),
+            Statement::Query(_) => Some(names.len()),
+            // Any table of a join can be a target.
+            _ => targets.or((!ctx.table_locks.hold()).then_some(names.len())),
+        };
+        if let Some(written) = written {
             return StatementTables::named(ctx, names, written, changes).await;
         }
         // Only the plan tells which tables are the targets. See `check_targets_locked`.
@@ -171,7 +173,8 @@ impl StatementTables {
             _ => return Ok(()),
         };
         for target in targets.iter().map(|target| &target.table.info) {
-            let is_target = |named: &NamedTable| named.found.info.id == target.id && !named.access.tied;
+            let is_target =
+                |named: &NamedTable| named.found.info.id == target.id && !named.access.by_foreign_key;
             let is_writable = self.used().any(|named| is_target(named) && named.access.writes);
             if !is_writable && !ctx.temp_tables.has(target.id) {
                 return Err(Error::table_not_locked_for_write(&target.name));
@@ -237,7 +240,7 @@ impl StatementTables {
         let access = |in_view| Access {
             writes,
             in_view,
-            tied: false,
+            by_foreign_key: false,
         };
         let mut behind = self.add_one(ctx, database, table, access(false)).await?;
         // Add the tables that a view reads, recursively through nested views.
@@ -296,7 +299,7 @@ impl StatementTables {
             if found.sequence.is_some() {
                 return Err(Error::wrong_object(format!("{database}.{table}"), "BASE TABLE"));
             }
-            if !access.tied {
+            if !access.by_foreign_key {
                 ctx.check_own_locks(&view, database, found, access.writes)?;
             }
             let pinned = match ctx.simulated_schema {
@@ -350,8 +353,9 @@ impl StatementTables {
     /// locked tables, and checks foreign keys, at the latest version instead of its snapshot, so those tables
     /// are excluded.
     pub(super) fn rows_since(&self, mode: TxnMode) -> u64 {
-        let by_snapshot =
-            |named: &&NamedTable| mode == TxnMode::Optimistic || !(named.access.writes || named.access.tied);
+        let by_snapshot = |named: &&NamedTable| {
+            mode == TxnMode::Optimistic || !(named.access.writes || named.access.by_foreign_key)
+        };
         let since = self
             .used()
             .filter(by_snapshot)
@@ -376,7 +380,7 @@ impl StatementTables {
             access: Access {
                 writes: true,
                 in_view: false,
-                tied: false,
+                by_foreign_key: false,
             },
             found: ResolvedTable {
                 database: database.into(),

@@ -255,7 +255,7 @@ impl StatementTables {
                 Access {
                     writes: false,
                     in_view: true,
-                    tied: false,
+                    by_foreign_key: false,
                 },
                 found,
             );

@@ -116,7 +116,7 @@ impl StatementTables {
         let access = Access {
             writes,
             in_view: true,
-            tied: true,
+            by_foreign_key: true,
         };
         for _ in 0..RESOLVE_ATTEMPTS {
             let mut known = self.tables.iter().filter(|known| known.found.info.id == id);
