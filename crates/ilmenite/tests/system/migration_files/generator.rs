@@ -126,6 +126,7 @@ async fn check_files(first_seed: u64) {
         }
     }
     println!("{count} files, {complete} complete, {crashes} crashes");
+    assert!(complete > 0 && crashes > 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
