@@ -15,7 +15,7 @@ mod projection;
 mod references;
 mod retained;
 mod row_change;
-mod row_restorer;
+mod row_reverter;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -38,7 +38,7 @@ use ilmenite_table::{RowMoves, cancel_row_moves};
 use crate::refused;
 use projection::Projection;
 use row_change::{Circumstances, Origin, RecordedRow};
-use row_restorer::{PlannedRow, RowRestorer};
+use row_reverter::{PlannedRow, RowReverter};
 
 /// The number of attempts after which all rows become conflicts. Each follows a chain of constraints one row further.
 const MAX_ATTEMPTS: usize = 20;
@@ -118,7 +118,7 @@ pub(crate) async fn revert(
                 pass,
                 wait,
                 excluded: &mut excluded,
-                restorers: BTreeMap::new(),
+                reverters: BTreeMap::new(),
                 projections: BTreeMap::new(),
                 has_conflicts: false,
                 moving: BTreeMap::new(),
@@ -156,8 +156,8 @@ struct Attempt<'a> {
     pass: Pass,
     wait: Duration,
     excluded: &'a mut Exclusions,
-    /// The restorer of each table that still exists, by the table's first id.
-    restorers: BTreeMap<TableId, RowRestorer>,
+    /// The reverter of each table that still exists, by the table's first id.
+    reverters: BTreeMap<TableId, RowReverter>,
     /// The projection of each recorded definition onto its table, or `None` if that table is gone.
     projections: BTreeMap<TableVersion, Option<Projection>>,
     /// Whether the journal had conflicts before this transaction.
@@ -208,7 +208,7 @@ impl Attempt<'_> {
         // The job's earlier changes must not take its own moves for an application's.
         for (table, started) in &self.moving {
             if !self.excluded.is_everything && !self.excluded.moved_rows.contains(table) {
-                cancel_row_moves(txn, self.restorers[table].table(), *started).await?;
+                cancel_row_moves(txn, self.reverters[table].table(), *started).await?;
             }
         }
         Ok(self.excluded.len() == known)
@@ -224,19 +224,19 @@ impl Attempt<'_> {
     ) -> Result<(AHashSet<Bytes>, bool)> {
         let (mut displaced, mut has_references) = (AHashSet::new(), false);
         for (table, rows) in planned {
-            let restorer = &self.restorers[&table];
+            let reverter = &self.reverters[&table];
             for row in &rows {
                 self.bytes += row.key.len() + row.present.as_ref().map_or(0, Bytes::len);
-                if let Some(conflict) = restorer.conflict(row)? {
+                if let Some(conflict) = reverter.conflict(row)? {
                     if conflict.moves_rows && !self.excluded.is_everything {
                         self.excluded.moved_rows.insert(table);
                     }
-                    self.write.put_conflict(txn, restorer.table(), conflict)?;
+                    self.write.put_conflict(txn, reverter.table(), conflict)?;
                 }
             }
             let written = Vec::from_iter(rows.iter().filter(|row| row.is_written));
-            has_references |= references::are_changed(restorer.table(), &rows);
-            displaced.extend(restorer.write(txn, self.ctx, written, rejected).await?);
+            has_references |= references::are_changed(reverter.table(), &rows);
+            displaced.extend(reverter.write(txn, self.ctx, written, rejected).await?);
         }
         Ok((displaced, has_references))
     }
@@ -250,7 +250,7 @@ impl Attempt<'_> {
     ) -> Result<()> {
         for (table, rows) in self.plan(page, None).await?.0 {
             let rows = Vec::from_iter(rows.iter().filter(|row| keys.contains(&row.key)));
-            self.restorers[&table]
+            self.reverters[&table]
                 .reinsert(txn, self.ctx, &rows, rejected)
                 .await?;
         }
@@ -264,7 +264,7 @@ impl Attempt<'_> {
         rejected: &mut Vec<(Bytes, ConflictReason)>,
     ) -> Result<()> {
         for (table, rows) in self.plan(page, None).await?.0 {
-            references::check(txn, self.ctx, &self.restorers[&table], &rows, rejected).await?;
+            references::check(txn, self.ctx, &self.reverters[&table], &rows, rejected).await?;
         }
         Ok(())
     }
@@ -355,13 +355,13 @@ impl Attempt<'_> {
         rows: Vec<RecordedRow>,
         txn: Option<&mut Transaction>,
     ) -> Result<Vec<PlannedRow>> {
-        let (restorer, store) = (&self.restorers[&table], &self.ctx.engine.store);
+        let (reverter, store) = (&self.reverters[&table], &self.ctx.engine.store);
         let keys = Vec::from_iter(rows.iter().map(|row| row.key.clone()));
         let stored = match txn {
             Some(txn) => txn.lock(keys, Timestamp::MAX, self.wait).await?,
             None => store.batch_get(&keys, store.timestamp().await?).await?,
         };
-        let (moves, mut moved_keys) = (RowMoves::read(store, restorer.table()).await?, BTreeMap::new());
+        let (moves, mut moved_keys) = (RowMoves::read(store, reverter.table()).await?, BTreeMap::new());
         let mut planned = Vec::with_capacity(rows.len());
         for (row, present) in rows.into_iter().zip(stored) {
             let Origin { row_moves, times, .. } = row.origin;
@@ -375,7 +375,7 @@ impl Attempt<'_> {
                 accepts_old_values: matches!(self.pass, Pass::Conflicts { is_last: true, .. }),
                 exclusion: self.excluded.reason(table, &row),
             };
-            planned.push(restorer.plan(row, present, circumstances, &self.eval).await?);
+            planned.push(reverter.plan(row, present, circumstances, &self.eval).await?);
         }
         Ok(planned)
     }
@@ -384,9 +384,9 @@ impl Attempt<'_> {
     async fn project(&mut self, entry: RowChanges) -> Result<Option<(TableId, Vec<RecordedRow>)>> {
         if !self.projections.contains_key(&entry.table) {
             let recorded = self.journal.definition(entry.table).await?;
-            let restorer = self.restorer_of(&recorded, entry.conflict.is_some()).await?;
-            let projection = restorer
-                .map(|restorer| Projection::new(&recorded, restorer.table()))
+            let reverter = self.reverter_of(&recorded, entry.conflict.is_some()).await?;
+            let projection = reverter
+                .map(|reverter| Projection::new(&recorded, reverter.table()))
                 .transpose()?;
             self.projections.insert(entry.table, projection);
         }
@@ -402,14 +402,14 @@ impl Attempt<'_> {
         }
         Ok(Some((
             table,
-            projection.rows(entry, self.restorers[&table].writer())?,
+            projection.rows(entry, self.reverters[&table].writer())?,
         )))
     }
 
     /// Takes the metadata lock on the table that had the definition `recorded`. Returns `None` if it no longer exists.
-    async fn restorer_of(&mut self, recorded: &TableInfo, is_conflict: bool) -> Result<Option<&RowRestorer>> {
+    async fn reverter_of(&mut self, recorded: &TableInfo, is_conflict: bool) -> Result<Option<&RowReverter>> {
         let (ctx, id) = (self.ctx, recorded.first_id());
-        let new = match self.restorers.entry(id) {
+        let new = match self.reverters.entry(id) {
             Entry::Occupied(known) => return Ok(Some(known.into_mut())),
             Entry::Vacant(new) => new,
         };
@@ -434,7 +434,7 @@ impl Attempt<'_> {
             .used()
             .map(|named| &named.found.info)
             .find(|info| info.first_id() == id);
-        Ok(Some(new.insert(RowRestorer::new(
+        Ok(Some(new.insert(RowReverter::new(
             pinned.ok_or_else(Error::schema_changed)?,
             self.wait,
         )?)))

@@ -12,7 +12,7 @@ use ilmenite_store::Transaction;
 use ilmenite_table::{ChildRowSearch, TableWriter, is_same_value, referenced_columns};
 use ilmenite_types::Datum;
 
-use super::row_restorer::{PlannedRow, RowRestorer};
+use super::row_reverter::{PlannedRow, RowReverter};
 
 fn own_columns(table: &TableInfo, key: &ForeignKey) -> Vec<usize> {
     key.columns_in(table)
@@ -67,11 +67,11 @@ pub(super) fn are_changed(table: &TableInfo, rows: &[PlannedRow]) -> bool {
 pub(super) async fn check(
     txn: &mut Transaction,
     ctx: &SessionContext,
-    restorer: &RowRestorer,
+    reverter: &RowReverter,
     rows: &[PlannedRow],
     rejected: &mut Vec<(Bytes, ConflictReason)>,
 ) -> Result<()> {
-    let (table, writer, options) = (restorer.table(), restorer.writer(), restorer.options(ctx));
+    let (table, writer, options) = (reverter.table(), reverter.writer(), reverter.options(ctx));
     for key in &table.foreign_keys.own {
         let (children, values) = changed_keys(rows, &own_columns(table, key), true);
         if !values.is_empty() {

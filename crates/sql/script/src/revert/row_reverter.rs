@@ -55,7 +55,7 @@ impl PlannedRow {
     }
 }
 
-pub(super) struct RowRestorer {
+pub(super) struct RowReverter {
     table: WritableTable,
     codec: TableCodec,
     retained: RetainedColumns,
@@ -63,9 +63,9 @@ pub(super) struct RowRestorer {
     wait: Duration,
 }
 
-impl RowRestorer {
+impl RowReverter {
     pub(super) fn new(table: &TableRef, wait: Duration) -> Result<Self> {
-        Ok(RowRestorer {
+        Ok(RowReverter {
             table: WritableTable::new(table)?,
             codec: TableCodec::new(table)?,
             retained: RetainedColumns::new(table)?,
