@@ -168,6 +168,7 @@ impl Node {
             match start_server(args, inputs, &engine, finalizes && own.is_some()).await {
                 Ok((server, runtimes, lanes)) => {
                     ilmenite_frontend::start_vector_retraining(&engine);
+                    ilmenite_frontend::start_row_expiry(&engine);
                     Ok((engine, server, runtimes, lanes))
                 }
                 Err(error) => {

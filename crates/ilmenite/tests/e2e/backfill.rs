@@ -480,3 +480,39 @@ async fn batched_insert_leaves_its_first_id_in_a_file() {
     assert_eq!(control(conn, "WAIT FOR", id).await, "successful");
     assert_eq!(rows(conn, "SELECT DISTINCT k FROM s").await, [["1"]]);
 }
+
+#[tokio::test]
+async fn batch_runs_in_an_event_with_its_definer_and_sql_mode() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    for sql in [
+        "CREATE TABLE t (id INT PRIMARY KEY, v VARCHAR(9))",
+        &fill("t", 100, "'a'"),
+        "CREATE USER worker; GRANT SELECT, UPDATE, EVENT, EXECUTE ON test.* TO worker",
+        "SET sql_mode = 'PIPES_AS_CONCAT'",
+        "CREATE DEFINER = worker EVENT e ON SCHEDULE AT NOW() DO BEGIN SET @suffix = 'é'; \
+         BATCH LIMIT 30 UPDATE t SET v = v || @suffix || 'ü'; UPDATE t SET v = 'done' WHERE id = 1; END",
+        "CREATE DEFINER = worker PROCEDURE deletes() BATCH LIMIT 30 DELETE FROM t",
+        "CREATE PROCEDURE shadows(id INT) BATCH LIMIT 30 DELETE FROM t WHERE t.id = id",
+        "SET sql_mode = DEFAULT",
+    ] {
+        run(conn, sql).await;
+    }
+    crate::support::within(300, "the event", async {
+        while number(conn, "SELECT COUNT(*) FROM t WHERE v = 'done'").await == 0 {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+    })
+    .await;
+    assert_eq!(code(conn, "CALL deletes()").await.0, 1142);
+    assert!(
+        crate::support::error(conn, "CALL shadows(2)")
+            .await
+            .message
+            .contains("copy it to @id")
+    );
+    assert_eq!(
+        number(conn, "SELECT COUNT(*) FROM t WHERE v = 'aéü' COLLATE utf8mb4_bin").await,
+        99
+    );
+}

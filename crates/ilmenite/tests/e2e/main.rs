@@ -39,6 +39,7 @@ mod process;
 mod programs;
 mod rollback;
 mod rollback_values;
+mod row_expiry;
 mod service;
 mod slow_log;
 mod smoke;

@@ -4,6 +4,7 @@ use super::ast::*;
 use super::column::charset_words;
 use super::cursor::{Cursor, Parse, ParseFailure};
 use super::features::ignored_table_options;
+use crate::sql::TimeUnit;
 use crate::token::{Symbol, Token};
 use ilmenite_error::Error;
 
@@ -95,6 +96,9 @@ fn starts_option(c: &Cursor, at: usize) -> bool {
         "AUTO_ID_CACHE",
         "SHARD_ROW_ID_BITS",
         "PRE_SPLIT_REGIONS",
+        "TTL",
+        "TTL_ENABLE",
+        "TTL_JOB_INTERVAL",
         "ENGINE",
         "ENCRYPTION",
         "DATA",
@@ -103,6 +107,38 @@ fn starts_option(c: &Cursor, at: usize) -> bool {
     .into_iter()
     .chain(ignored_table_options())
     .any(|word| c.peek_word_at(at, word))
+}
+
+/// Parses an option of row expiry if one comes next.
+fn expiry_option(c: &mut Cursor, options: &mut ExpiryOptions) -> Parse<bool> {
+    if c.word("TTL") {
+        c.symbol(Symbol::Eq);
+        let column = c.identifier()?;
+        c.expect(Symbol::Plus)?;
+        c.expect_word("INTERVAL")?;
+        let count = match c.peek_string() {
+            true => c.string()?,
+            false => c.unsigned()?.to_string(),
+        };
+        let unit = c.take(|token| TimeUnit::by_name(token.name()?))?.name();
+        options.lifetime = Some(RowLifetime { column, count, unit });
+    } else if c.word("TTL_ENABLE") {
+        c.symbol(Symbol::Eq);
+        let value = c.string()?;
+        options.is_enabled = Some(match &*value.to_ascii_uppercase() {
+            "ON" => true,
+            "OFF" => false,
+            _ => return Err(Error::wrong_value("TTL_ENABLE", value).into()),
+        });
+    } else if c.word("TTL_JOB_INTERVAL") {
+        c.symbol(Symbol::Eq);
+        options.job_interval = Some(c.string()?);
+    } else if c.words(&["REMOVE", "TTL"]) {
+        options.removes = true;
+    } else {
+        return Ok(false);
+    }
+    Ok(true)
 }
 
 fn table_option(c: &mut Cursor, options: &mut TableOptions) -> Parse<bool> {
@@ -131,16 +167,14 @@ fn table_option(c: &mut Cursor, options: &mut TableOptions) -> Parse<bool> {
     } else if c.word("SHARD_ROW_ID_BITS") {
         c.symbol(Symbol::Eq);
         options.shard_row_id_bits = Some(if c.word("DEFAULT") { 0 } else { c.unsigned()? });
-    } else if c.word("TTL") {
-        c.symbol(Symbol::Eq);
-        c.expr()?;
-        // Ignoring the option would keep rows that the user expects to be deleted. A source has accepted it already.
-        if c.mode.source.is_none() {
-            return Err(ParseFailure::Error(Error::not_supported_yet("TTL")));
+    } else if expiry_option(c, &mut options.expiry)? {
+        // The source goes on deleting rows during a migration, and its copy must not delete others.
+        if c.mode.source.is_some()
+            && options.expiry.lifetime.is_some()
+            && options.expiry.is_enabled.replace(false) != Some(false)
+        {
+            c.ignore("TTL_ENABLE");
         }
-        c.ignore("TTL");
-    } else if c.words(&["REMOVE", "TTL"]) {
-        c.ignore("TTL");
     } else if c.word("PRE_SPLIT_REGIONS") {
         c.symbol(Symbol::Eq);
         let bits = if c.word("DEFAULT") { 0 } else { c.unsigned()? };

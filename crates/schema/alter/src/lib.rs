@@ -35,6 +35,6 @@ pub use statement::script::{MigrationFile, Script, ScriptRun, ScriptSubject, Ste
 pub use statement::undo::UndoTarget;
 pub use statement::{
     AdoptTable, AdoptTables, AlterAction, ColumnPosition, CreateTable, CreateView, DdlStatement,
-    ForeignKeySpec, IndexPart, IndexSpec, JobChange, JobOutcome, JobRequest, JobWarning, NewDatabase,
-    NewPartitioning, PartitionChange, SequenceOptions, TableName,
+    ExpiryChange, ForeignKeySpec, IndexPart, IndexSpec, JobChange, JobOutcome, JobRequest, JobWarning,
+    NewDatabase, NewPartitioning, PartitionChange, SequenceOptions, TableName,
 };

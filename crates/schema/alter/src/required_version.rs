@@ -3,7 +3,7 @@
 use ilmenite_catalog::{Catalog, ColumnInfo, Error, MysqlPlacement, PartitionInfo, Result, TableInfo};
 use ilmenite_parser::split_time_zone;
 use ilmenite_store::cluster_version::{
-    ClusterVersion, MARIADB_TYPES, SAFE_DEFAULTS, SCRIPT_JOBS, SHARDED_IDS,
+    ClusterVersion, MARIADB_TYPES, ROW_EXPIRY, SAFE_DEFAULTS, SCRIPT_JOBS, SHARDED_IDS,
 };
 use ilmenite_types::{Collation, is_utc_name};
 
@@ -18,6 +18,7 @@ const MYSQL_PLACEMENT: Requirement = (
     SAFE_DEFAULTS,
     "MySQL's placement of rows in HASH or KEY partitions",
 );
+const TTL: Requirement = (ROW_EXPIRY, "TTL");
 const TIME_ZONE: Requirement = (SAFE_DEFAULTS, "a table expression that depends on the time zone");
 
 fn of_collation(name: &str) -> Option<Requirement> {
@@ -39,6 +40,7 @@ fn of_table(table: &TableInfo) -> Option<Requirement> {
         .has_time_zones()
         .then_some(TIME_ZONE)
         .or_else(|| table.partition.as_ref()?.placement.map(|_| MYSQL_PLACEMENT))
+        .or(table.expiry.as_ref().map(|_| TTL))
         .or(table.auto_random.is_set().then_some(AUTO_RANDOM))
         .or(sharded_row_ids)
         .or_else(|| of_collation(&table.collate))
@@ -49,6 +51,7 @@ fn of_action(action: &AlterAction) -> Option<Requirement> {
     match action {
         AlterAction::ShardRowIds(_) => Some(SHARD_ROW_ID_BITS),
         AlterAction::AutoRandom(_) => Some(AUTO_RANDOM),
+        AlterAction::SetExpiry(_) | AlterAction::RemoveExpiry => Some(TTL),
         AlterAction::AddColumn { column, .. } | AlterAction::ModifyColumn { column, .. } => of_column(column),
         AlterAction::Charset { collate, .. } => of_collation(collate),
         _ => None,

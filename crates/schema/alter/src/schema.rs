@@ -14,6 +14,7 @@ mod copies;
 mod create_table;
 mod database_names;
 mod exchange;
+mod expiry;
 mod expressions;
 mod foreign_key;
 mod fulltext;

@@ -9,8 +9,8 @@ pub(crate) mod script;
 pub(crate) mod undo;
 
 use ilmenite_catalog::{
-    AutoRandom, CheckInfo, ColumnId, ColumnInfo, DatabaseProgram, ForeignKey, IndexId, LockMode, Name,
-    PartitionDefinition, PartitionInfo, ReadOnly, ReferentialAction, SessionId, TableInfo,
+    AutoRandom, CheckInfo, ColumnId, ColumnInfo, DatabaseProgram, EventInterval, ForeignKey, IndexId,
+    LockMode, Name, PartitionDefinition, PartitionInfo, ReadOnly, ReferentialAction, SessionId, TableInfo,
 };
 use serde::{Deserialize, Serialize};
 
@@ -463,6 +463,9 @@ pub enum AlterAction {
     AutoIdCache(i64),
     /// `SHARD_ROW_ID_BITS = n`.
     ShardRowIds(u8),
+    SetExpiry(ExpiryChange),
+    /// REMOVE TTL.
+    RemoveExpiry,
     /// The AUTO_RANDOM attribute that another action gives to the AUTO_INCREMENT column, or takes from it.
     AutoRandom(AutoRandom),
     /// Table options that are stored and displayed but have no effect. See `TableInfo::set_option`.
@@ -509,6 +512,14 @@ pub enum AlterAction {
     Repartition(NewPartitioning),
     /// ORDER BY, with the old name of each column and whether it is descending.
     OrderRows(Vec<(Name, bool)>),
+}
+
+/// The options TTL, TTL_ENABLE and TTL_JOB_INTERVAL, as far as a statement has them.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct ExpiryChange {
+    pub lifetime: Option<(Name, EventInterval)>,
+    pub is_enabled: Option<bool>,
+    pub job_interval: Option<String>,
 }
 
 /// The partitioning that a table has after an ALTER TABLE.

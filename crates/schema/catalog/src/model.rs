@@ -4,6 +4,7 @@
 mod check;
 mod column_default;
 mod event;
+mod expiry;
 mod foreign_key;
 mod fulltext;
 mod generated;
@@ -36,6 +37,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 pub use check::{CheckInfo, Checks};
 pub use column_default::{DefaultKind, current_timestamp_default};
 pub use event::{EventInfo, EventInterval, EventPeriod, EventSchedule, EventStatus, EventUnit};
+pub use expiry::RowExpiry;
 pub use foreign_key::{
     ForeignKey, ForeignKeyBackReference, ForeignKeyTarget, ForeignKeys, KeyPath, ReferentialAction,
 };
@@ -478,6 +480,8 @@ pub struct TableInfo {
         skip_serializing_if = "id_sharding::is_zero"
     )]
     pub shard_row_id_bits: u8,
+    #[serde(rename = "ilmenite_expiry", default, skip_serializing_if = "Option::is_none")]
+    pub expiry: Option<Box<RowExpiry>>,
     pub max_col_id: ColumnId,
     pub max_idx_id: IndexId,
     /// The timestamp at which the table was created or its rows were last rewritten. Older snapshots do not

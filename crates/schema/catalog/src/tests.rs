@@ -156,6 +156,7 @@ fn table(id: TableId, name: &str) -> TableInfo {
         auto_id_cache: 0,
         auto_random: Default::default(),
         shard_row_id_bits: 0,
+        expiry: None,
         max_col_id: 3,
         max_idx_id: 3,
         rows_since: 0,

@@ -140,6 +140,7 @@ impl Job {
                 }
             },
             (None, JobState::Synced) if self.only_erases() => "erased data cannot be restored".into(),
+            (None, JobState::Synced) if self.statement.expires_rows() => "expired rows are not kept".into(),
             (None, JobState::Synced) if self.kind == JobType::DropSchema => {
                 "use FLASHBACK DATABASE to recover the dropped database".into()
             }

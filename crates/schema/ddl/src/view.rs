@@ -189,6 +189,12 @@ impl Ddl {
         })
     }
 
+    /// Returns the jobs that are not in the history yet.
+    pub async fn unfinished_jobs(&self) -> Result<Vec<Job>> {
+        let stored = self.worker.rows.jobs().await?;
+        Ok(stored.into_iter().map(|job| job.value).collect())
+    }
+
     /// Returns the number of jobs that are not in the history yet.
     pub fn running(&self) -> BoxFuture<'_, Result<usize>> {
         Box::pin(async move { Ok(self.worker.rows.jobs().await?.len()) })

@@ -255,6 +255,22 @@ fn warn_of_damaged_models(ctx: &mut SessionContext, manifest: &Manifest) {
     }
 }
 
+/// Turns off the TTL of each restored table, because its rows are often restored to recover those that have expired.
+fn disable_expiry(ctx: &mut SessionContext, manifest: &mut Manifest) {
+    for database in &mut manifest.databases {
+        for table in database.tables.iter_mut().map(|table| &mut table.info) {
+            if let Some(expiry) = table.expiry.as_mut().filter(|expiry| expiry.is_enabled) {
+                expiry.is_enabled = false;
+                let name = format!("{}.{}", database.info.name, table.name);
+                warn(
+                    ctx,
+                    format!("{name} is restored with TTL_ENABLE = 'OFF', so that its expired rows stay"),
+                );
+            }
+        }
+    }
+}
+
 /// Chooses the base of an incremental backup taken at `snapshot`: the earlier backup whose data files it
 /// reuses. Returns the base's snapshot timestamp. The base is the backup at `named` if given, otherwise the
 /// newest backup in the destination, if there is one.
@@ -320,6 +336,7 @@ async fn restore(
     check_absent(&ctx.engine.catalog.view(), &manifest)?;
     dependencies::check(ctx, &manifest)?;
     warn_of_damaged_models(ctx, &manifest);
+    disable_expiry(ctx, &mut manifest);
     programs::omit_existing(ctx, &mut manifest)?;
     free_constraint_names(ctx, &mut manifest);
     programs::free_trigger_names(ctx, &mut manifest);

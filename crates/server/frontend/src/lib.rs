@@ -20,7 +20,7 @@
 //! - `backup`, `export` and `import` implement BACKUP, RESTORE, EXPORT and IMPORT INTO. `server_files` and
 //!   `storage` restrict the files and object stores that they may access.
 //! - `replication` implements the statements of the binary log, the replica and migrations.
-//! - `event_scheduler` runs the events that are due.
+//! - `event_scheduler` runs the events that are due, and `row_expiry` submits the jobs that delete expired rows.
 //! - `system_dump` skips the system tables in a dump of a whole server.
 //!
 //! The crate does no network I/O for clients: the server passes text in and receives rows through
@@ -44,6 +44,7 @@ mod prepared;
 mod programs;
 mod regions;
 mod replication;
+mod row_expiry;
 mod schema_change;
 mod script_job;
 mod server_control;
@@ -70,6 +71,7 @@ pub use event_scheduler::EventScheduler;
 pub use ilmenite_source::semi_sync::SEMI_SYNC_MARKER;
 pub use ilmenite_source::serve::Dump;
 pub use prepared::PreparedInfo;
+pub use row_expiry::start_row_expiry;
 pub use session::{ConnectionInfo, Session};
 pub use startup::open;
 pub use vector_retraining::start_vector_retraining;

@@ -5,6 +5,7 @@ mod deferred;
 mod definer;
 mod definitions;
 mod dependents;
+mod expiry;
 mod impact;
 mod instant;
 mod job_host;

@@ -9,4 +9,4 @@ mod submit;
 
 pub(crate) use preview::{preview_backfill, preview_dml};
 pub(crate) use session::run;
-pub(crate) use submit::{file_statement, forget_file, run_batch};
+pub(crate) use submit::{default_batch_rows, file_statement, forget_file, run_batch};

@@ -61,6 +61,7 @@ mod queued_jobs;
 mod random_queries;
 mod replicated_ddl;
 mod returning_objects;
+mod row_expiry;
 mod row_validity;
 mod script_validation;
 mod select;

@@ -93,7 +93,7 @@ pub fn check_statement_privileges(ctx: &SessionContext, statement: &DdlStatement
             ScriptSubject::Backfill { deletes: true, .. } => on_subject(&[Privilege::Delete]),
             ScriptSubject::Backfill { inserts: true, .. } => on_subject(&[Insert]),
             ScriptSubject::Backfill { .. } => on_subject(&[Privilege::Update]),
-            ScriptSubject::File(_) => on_subject(&[Alter]),
+            ScriptSubject::File(_) | ScriptSubject::Expiry { .. } => on_subject(&[Alter]),
         },
         S::RecoverTable {
             table: Some(table),
@@ -197,6 +197,9 @@ fn check_action(ctx: &SessionContext, table: &TableName, action: &AlterAction) -
         }
         AlterAction::AddForeignKey(key) => {
             on_table(ctx, &[Alter], table).and(check_parent(ctx, table, &key.ref_schema, &key.ref_table))
+        }
+        AlterAction::SetExpiry(change) if change.lifetime.is_some() || change.is_enabled == Some(true) => {
+            on_table(ctx, &[Alter, Select, Privilege::Delete], table)
         }
         _ => on_table(ctx, &[Alter], table),
     }

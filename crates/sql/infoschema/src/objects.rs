@@ -140,6 +140,7 @@ fn virtual_info(table: &dyn VirtualTable) -> TableInfo {
         auto_id_cache: 0,
         auto_random: Default::default(),
         shard_row_id_bits: 0,
+        expiry: None,
         max_idx_id: 0,
         rows_since: 0,
         obstacle: None,

@@ -269,6 +269,25 @@ impl BackfillPlan {
         }
     }
 
+    /// Plans the DELETE of expired rows, whose result may depend on the batches. One scan selects the rows, because few of
+    /// them usually match, and a batch for each range would commit a checkpoint for nothing.
+    pub(crate) async fn for_expiry(
+        ctx: &mut SessionContext,
+        statement: &sql::Statement,
+    ) -> Result<BackfillPlan> {
+        let whole = planned(ctx, statement).await?;
+        let PlannedStatementKind::Delete(delete) = &whole.kind else {
+            return Err(Error::bug("the plan of an expiry is no DELETE"));
+        };
+        let plan =
+            BackfillPlan::of_table(ctx, statement, &whole, &delete.targets[0].table).map_err(refused)?;
+        let mut plan = plan.with_access(ctx, &whole).await?.map_err(refused)?;
+        if !plan.ranges.is_empty() {
+            plan.kind = BackfillKind::Indexed;
+        }
+        Ok(plan)
+    }
+
     pub(crate) async fn new(ctx: &mut SessionContext, statement: &sql::Statement) -> Result<Batching> {
         if let Some(reason) = carries_state(statement).or(ordering_clause(statement)) {
             return Ok(Err(reason.into()));

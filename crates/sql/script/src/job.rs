@@ -1,6 +1,7 @@
 //! Continues a script job from its checkpoint.
 //!
 //! `file` runs the statements of a file, `backfill` the batches of one statement, and `rollback` reverts the journal.
+//! `expiry` deletes a table's expired rows.
 //! `branches` spreads a backfill or its revert over further sessions, and `blockers` reports the transactions for
 //! which a job waits.
 
@@ -10,6 +11,7 @@ mod batch_size;
 mod blockers;
 mod branches;
 mod cursor;
+mod expiry;
 mod file;
 mod rollback;
 
@@ -167,6 +169,9 @@ impl Runner {
     ) -> Result<()> {
         // The job's session never waits for a client.
         self.session.vars.set_by_name("autocommit", "ON");
+        if self.task.job.statement.expires_rows() {
+            return Box::pin(self.expire_rows()).await;
+        }
         if let Some(open) = open_branches.filter(|_| !self.task.runs_branches) {
             Box::pin(self.close_branches(open)).await?;
         }

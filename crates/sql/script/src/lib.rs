@@ -7,12 +7,15 @@
 //! 3. `job` runs the statements from the job's checkpoint, or reverts the journal's entries.
 //! 4. `revert` restores the rows of one recorded transaction, and `reversal` finds the jobs that reverse a schema
 //!    change.
+//!
+//! The deletion of `expired_rows` is such a job too, but is never reverted.
 
 // A statement's future type is nested more deeply than the compiler's default recursion limit allows.
 #![recursion_limit = "256"]
 
 mod backfill_plan;
 mod classification;
+mod expired_rows;
 mod job;
 mod name_bindings;
 mod reader;
@@ -25,6 +28,7 @@ use ilmenite_error::Error;
 
 pub use backfill_plan::{BackfillKind, BackfillPlan};
 pub use classification::{DmlMode, StatementClass};
+pub use expired_rows::ExpiredRows;
 pub use job::{JobSession, run};
 pub use reader::StatementReader;
 pub use reversal::reversal_requests;

@@ -32,6 +32,8 @@ const ENTRY_BYTES: usize = 512 << 10;
 
 pub struct JournalRecorder {
     pub journal: Journal,
+    /// Whether the journal gets the changed rows, which a rollback needs, or only the checkpoints.
+    pub records_rows: bool,
     /// The part of a backfill that the outermost statement runs.
     pub batch: Option<Arc<BackfillBatch>>,
     pub batch_plan: Option<BatchPlan>,
@@ -55,6 +57,7 @@ impl JournalRecorder {
     pub fn new(journal: Journal) -> Box<JournalRecorder> {
         Box::new(JournalRecorder {
             journal,
+            records_rows: true,
             batch: None,
             batch_plan: None,
             generated_id: None,
@@ -66,6 +69,7 @@ impl JournalRecorder {
     /// Returns a recorder for the commit of the session's present transaction alone.
     pub(crate) fn split_off(&self) -> Box<JournalRecorder> {
         let mut other = JournalRecorder::new(self.journal.clone());
+        other.records_rows = self.records_rows;
         other.checks_foreign_keys = self.checks_foreign_keys;
         *other.next_state.get_mut() = self.next_state.lock().take();
         other
@@ -84,7 +88,10 @@ impl JournalRecorder {
         }
         // A written row is locked, or its change makes the commit fail. Its newest version is therefore its old one.
         let (mut write, ts) = (self.journal.open().await?, txn.store().timestamp().await?);
-        for table in tables.iter().filter(|table| !table.ends_with_transaction) {
+        for table in tables
+            .iter()
+            .filter(|table| self.records_rows && !table.ends_with_transaction)
+        {
             self.record_table(txn, &mut write, (catalog, table), ts).await?;
         }
         if let Some(state) = state {

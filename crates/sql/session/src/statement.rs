@@ -46,6 +46,7 @@ use ilmenite_types::Datum;
 use crate::context::SessionContext;
 use crate::summary::recorder::DigestedPlan;
 
+pub use collecting_sink::CollectingSink;
 pub use discard::DiscardSink;
 pub use eval_context::{RunVariables, apply_side_effects, begin_run, build_options, eval_context};
 pub use evaluate::{evaluate, evaluate_variable};

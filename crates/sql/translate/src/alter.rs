@@ -18,6 +18,7 @@ use super::column::{
     ColumnContext, ColumnDefault, check_converted_default, check_info, declared_column, default_of,
 };
 use super::create::auto_id_cache;
+use super::expiry::expiry_change;
 use super::foreign_key::foreign_key;
 use super::generated_key::loses_key;
 use super::id_sharding::{auto_random_action, existing_auto_random, row_id_bits};
@@ -453,6 +454,11 @@ impl AlterTableTranslator<'_> {
             if bits != table.shard_row_id_bits {
                 self.actions.push(Action::ShardRowIds(bits));
             }
+        }
+        let expiry = expiry_change(&options.expiry, self.ctx.own_table(&self.target).is_some())?;
+        self.actions.extend(expiry.map(Action::SetExpiry));
+        if options.expiry.removes {
+            self.actions.push(Action::RemoveExpiry);
         }
         if !options.kept.is_empty() {
             let kept = options.kept.iter();

@@ -9,6 +9,7 @@ use ilmenite_parser::{CreateTable, PRE_SPLIT_REGIONS, TableOptions};
 use ilmenite_session::Warnings;
 
 use super::column::{check_info, declared_column};
+use super::expiry::expiry_change;
 use super::expression_zones::assign_in_new_table;
 use super::foreign_key::foreign_key;
 use super::generated_key::add_generated_key;
@@ -119,10 +120,16 @@ pub fn create_table(
     super::mixed_encodings::checked_new_table(statement)
 }
 
-/// Sets the options that are only displayed, and those that shard the ids.
+/// Sets the options that are only displayed, the TTL, and the options that shard the ids.
 fn apply_options(new: &mut NewTable, create: &CreateTable, warnings: &mut Warnings) -> Result<()> {
     for (name, value) in &create.options.kept {
         new.table.set_option(name, value.as_deref());
+    }
+    if let Some(change) = expiry_change(&create.options.expiry, create.temporary)? {
+        change.apply(&mut new.table);
+        if new.table.expiry.is_none() {
+            warnings.warn(&Error::option_ignored(change.option_name()));
+        }
     }
     if let Some(column) = create.columns.iter().find(|column| column.auto_random.is_some()) {
         new.table.auto_random = auto_random(column)?;

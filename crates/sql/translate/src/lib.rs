@@ -6,6 +6,7 @@
 mod alter;
 mod column;
 mod create;
+mod expiry;
 mod expression_zones;
 mod foreign_key;
 mod fulltext;

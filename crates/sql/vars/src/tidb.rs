@@ -252,6 +252,7 @@ pub(crate) const VARIABLES: &[VarDef] = &[
     global("tidb_top_sql_max_time_series_count", NUMBER, "100").no_effect(),
     global("tidb_tso_client_batch_max_wait_time", REAL, "0").no_effect(),
     both("tidb_txn_assertion_level", Text, "FAST").no_effect(),
+    global("tidb_ttl_job_enable", Bool, "ON"),
     both("tidb_txn_commit_batch_size", NUMBER, "16384").no_effect(),
     both("tidb_txn_entry_size_limit", NUMBER, "0").no_effect(),
     both("tidb_use_plan_baselines", Bool, "ON").no_effect(),

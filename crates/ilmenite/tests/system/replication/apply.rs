@@ -181,6 +181,27 @@ async fn differing_rows_stop_the_stream_with_table_key_and_reason() {
 }
 
 #[tokio::test]
+async fn rows_of_a_followed_table_expire_only_after_the_reset() {
+    let mut pair = Pair::start(&[]).await;
+    let ttl = "TTL = at + INTERVAL 1 DAY TTL_JOB_INTERVAL = '1s'";
+    pair.replicate(&["CREATE TABLE t (id INT PRIMARY KEY, at DATE)"])
+        .await;
+    pair.diverge(&format!("ALTER TABLE t {ttl}")).await;
+    pair.replicate(&["INSERT INTO t VALUES (1, '2001-01-01')"]).await;
+    tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+    pair.assert_same("t").await;
+    let jobs = "SELECT COUNT(*) FROM information_schema.ddl_jobs WHERE JOB_TYPE = 'expire rows'";
+    assert_eq!(value(&mut pair.replica, jobs).await, "0");
+    run_all(&mut pair.replica, &["STOP REPLICA", "RESET REPLICA ALL"]).await;
+    crate::support::within(120, "the expiry", async {
+        while value(&mut pair.replica, "SELECT COUNT(*) FROM t").await != "0" {
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn followed_tables_are_read_only_on_every_node_until_the_reset() {
     let (source_server, cluster) = tokio::join!(start_source(&[]), Cluster::start(2, &[], &[]));
     let mut source = source_server.connect().await;

@@ -240,10 +240,28 @@ pub struct TableOptions {
     /// The AUTO_ID_CACHE option: the number of IDs that a node reserves at a time.
     pub auto_id_cache: Option<u64>,
     pub shard_row_id_bits: Option<u64>,
+    pub expiry: ExpiryOptions,
     pub engine: Option<String>,
     /// The options that have no effect but appear in SHOW CREATE TABLE, as (uppercase name, value) pairs. A
     /// value of `None` means DEFAULT.
     pub kept: Vec<(&'static str, Option<String>)>,
+}
+
+/// The table options TTL, TTL_ENABLE, TTL_JOB_INTERVAL and REMOVE TTL.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct ExpiryOptions {
+    pub lifetime: Option<RowLifetime>,
+    pub is_enabled: Option<bool>,
+    pub job_interval: Option<String>,
+    pub removes: bool,
+}
+
+/// `column + INTERVAL count unit`.
+#[derive(Debug, Clone, PartialEq)]
+pub struct RowLifetime {
+    pub column: String,
+    pub count: String,
+    pub unit: &'static str,
 }
 
 #[derive(Debug, Clone, PartialEq)]

@@ -84,9 +84,11 @@ pub(super) const FEATURES: &[Feature] = &[
     ignored(TableOption, "TABLE_CHECKSUM", "TABLE_CHECKSUM = 1"),
     ignored(TableOption, "TABLESPACE", "TABLESPACE s"),
     ignored(TableOption, "TRANSACTIONAL", "TRANSACTIONAL = 1"),
-    refused(TableOption, "TTL", "TTL = a + INTERVAL 3 MONTH"),
-    ignored(TableOption, "TTL_ENABLE", "TTL_ENABLE = 'ON'"),
-    ignored(TableOption, "TTL_JOB_INTERVAL", "TTL_JOB_INTERVAL = '1h'"),
+    done(
+        TableOption,
+        "TTL",
+        "CREATE TABLE x (a DATE) TTL = a + INTERVAL 3 MONTH TTL_ENABLE = 'ON' TTL_JOB_INTERVAL = '1h'",
+    ),
     // Column options.
     done(
         ColumnOption,

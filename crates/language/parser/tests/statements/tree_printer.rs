@@ -12,6 +12,7 @@ const PLACES: &[&str] = &["span"];
 /// its name carries information.
 const OPTIONS: &[&str] = &[
     "CharsetOptions",
+    "ExpiryOptions",
     "OnlineOptions",
     "TableOptions",
     "UserOptions",

@@ -23,6 +23,7 @@ use super::column::{
 };
 use super::column_defaults::{begin_fills, check_defaults};
 use super::column_diff::compare;
+use super::expiry::{check_expiry, check_expiry_column_kept};
 use super::expressions::{
     add_hidden_columns, begin_checks, begin_renames, check_column_dependencies, check_names_read,
     complete_action, drop_unused_hidden_columns, drops_reader_of_renamed, end_checks, end_renames,
@@ -64,6 +65,8 @@ pub fn begin_alter(
     }
     check_visibility(&preview)?;
     check_generated_key(table, &preview)?;
+    check_expiry_column_kept(table, &preview, actions)?;
+    check_expiry(&preview)?;
     apply_final_types(table, &preview, &subjobs);
     begin_restoring(table, &mut subjobs);
     check_column_dependencies(table, &preview)?;

@@ -23,6 +23,8 @@ enum Phase {
     Convert,
     AddIndexes,
     AddConstraints,
+    /// The phase of TTL_ENABLE and TTL_JOB_INTERVAL, which also apply to a TTL in a later clause.
+    ConfigureExpiry,
 }
 
 fn phase(action: &AlterAction) -> Phase {
@@ -38,6 +40,8 @@ fn phase(action: &AlterAction) -> Phase {
         A::Charset { .. } => Phase::Convert,
         A::AddIndex(_) | A::RestoreIndex { .. } => Phase::AddIndexes,
         A::AddCheck(_) | A::EnforceCheck { .. } | A::AddForeignKey(_) => Phase::AddConstraints,
+        A::SetExpiry(change) if change.lifetime.is_some() => Phase::AddConstraints,
+        A::SetExpiry(_) => Phase::ConfigureExpiry,
         _ => Phase::Change,
     }
 }

@@ -6,6 +6,7 @@ use ilmenite_types::FieldFlags;
 
 use super::column::{check_auto_increment, check_column, check_column_count, check_visibility};
 use super::column_defaults::check_defaults;
+use super::expiry::check_expiry;
 use super::expressions::{
     add_hidden_columns, check_column_dependencies, define_check, define_column, put_check,
 };
@@ -92,6 +93,7 @@ pub fn build_table(create: &CreateTable) -> Result<TableInfo> {
     check_column_dependencies(&table, &table)?;
     check_defaults(&table, &table)?;
     check_visibility(&table)?;
+    check_expiry(&table)?;
     let mut last_number = 0;
     for spec in &create.foreign_keys {
         add_foreign_key(&mut table, spec, SchemaState::Public, &mut last_number)?;

@@ -7,6 +7,7 @@ use ilmenite_catalog::{
 use ilmenite_types::{Collation, FieldFlags, FieldType, TypeCode};
 
 use super::column::{implicit_default, is_text, place_column, set_origin_default_if_required};
+use super::expiry::publish_expiry;
 use super::expressions::{end_renames, put_check, retype_hidden_columns};
 use super::foreign_key::foreign_key_from_spec;
 use super::subjob::SubJob;
@@ -28,11 +29,13 @@ pub fn publish_alter(table: &mut TableInfo, subjobs: &[SubJob]) -> Result<()> {
         .filter(|c| is_unreadable(c))
         .map(|c| c.id)
         .collect();
+    let expiry_column = table.expiry_column().map(ColumnInfo::lineage);
     for subjob in subjobs.iter().filter(|s| s.skipped.is_none()) {
         publish_one(table, subjob)?;
     }
     end_type_changes(table);
     end_renames(table);
+    publish_expiry(table, expiry_column, subjobs);
     table.row_numbering = None;
     if let Some(erased) = table.lineage.erasing_columns.take() {
         table.lineage.erased_columns = erased;
@@ -72,15 +75,7 @@ fn publish_one(table: &mut TableInfo, subjob: &SubJob) -> Result<()> {
         AlterAction::ColumnVisibility { invisible, .. } => {
             column_mut(table, column_id)?.invisible = *invisible
         }
-        AlterAction::AddColumn { position, .. } => {
-            let column = column_mut(table, column_id)?;
-            column.state = SchemaState::Public;
-            if subjob.fills_from_default {
-                column.generated = GeneratedColumnInfo::default();
-            }
-            table.kept_columns.retain(|entry| entry.column.id != column_id);
-            place_column(table, column_id, position.as_ref())?;
-        }
+        AlterAction::AddColumn { position, .. } => add_column(table, subjob, position.as_ref())?,
         AlterAction::DropColumn { name, .. } => {
             // CHECK constraints that refer only to this column are dropped with it.
             let reads_only_column =
@@ -146,9 +141,22 @@ fn publish_one(table: &mut TableInfo, subjob: &SubJob) -> Result<()> {
         | AlterAction::ClusterPrimaryKey
         | AlterAction::Repartition(_)
         | AlterAction::OrderRows(_)
+        | AlterAction::SetExpiry(_)
+        | AlterAction::RemoveExpiry
         | AlterAction::RenameTable(_) => {}
     }
     Ok(())
+}
+
+fn add_column(table: &mut TableInfo, subjob: &SubJob, position: Option<&ColumnPosition>) -> Result<()> {
+    let id = subjob.column_id.unwrap_or_default();
+    let column = column_mut(table, id)?;
+    column.state = SchemaState::Public;
+    if subjob.fills_from_default {
+        column.generated = GeneratedColumnInfo::default();
+    }
+    table.kept_columns.retain(|entry| entry.column.id != id);
+    place_column(table, id, position)
 }
 
 fn convert_text_columns(table: &mut TableInfo, collation: Collation) -> Result<()> {

@@ -62,6 +62,8 @@ pub fn rebuilt_table(schema: &Name, old: &TableInfo, actions: &[AlterAction]) ->
         clustered: None,
         if_not_exists: false,
     })?;
+    // A replica must follow a statement that drops the TTL's column.
+    table.expiry = after.expiry_column().and(after.expiry.clone());
     for index in &mut table.indexes {
         index.local = after.index(&index.name.lower).is_some_and(|known| known.local);
     }

@@ -10,7 +10,7 @@ use crate::error::{DdlError, Result};
 use crate::statement::{AlterAction, ColumnPosition, IndexSpec};
 
 pub(super) enum ActionRejection {
-    /// The action is skipped because of `IF [NOT] EXISTS`, and the error is reported as a note.
+    /// The action is skipped, as with `IF [NOT] EXISTS`, and the error is reported as a note.
     Skip(DdlError),
     Fail(DdlError),
 }
@@ -107,17 +107,7 @@ pub(super) fn resolve(table: &TableInfo, action: &AlterAction) -> Result<Resolve
         }
         // The columns that a new foreign key references are checked later, when the parent table is read.
         AlterAction::AddForeignKey(_) => Ok(ResolvedIds::default()),
-        AlterAction::DropForeignKey { name } => {
-            let mut keys = table.foreign_keys.own.iter();
-            let key = keys.find(|key| key.name.lower == name.lower);
-            let missing = || DdlError::CannotDrop {
-                name: name.original.clone(),
-            };
-            Ok(ResolvedIds {
-                foreign_key_id: Some(key.ok_or_else(missing)?.id),
-                ..ResolvedIds::default()
-            })
-        }
+        AlterAction::DropForeignKey { name } => Ok(drop_foreign_key(table, name)?),
         AlterAction::DropCheck { name } | AlterAction::EnforceCheck { name, .. } => {
             match table.checks.find(&name.lower) {
                 Some(_) => Ok(ResolvedIds::default()),
@@ -141,7 +131,12 @@ pub(super) fn resolve(table: &TableInfo, action: &AlterAction) -> Result<Resolve
             check_table_name(&to.table.original)?;
             Ok(ResolvedIds::default())
         }
+        AlterAction::SetExpiry(change) if change.lifetime.is_none() && table.expiry.is_none() => {
+            reject(true, Error::option_ignored(change.option_name()).into())
+        }
         AlterAction::AddCheck(_)
+        | AlterAction::SetExpiry(_)
+        | AlterAction::RemoveExpiry
         | AlterAction::Comment(_)
         | AlterAction::Options(_)
         | AlterAction::AutoIncrement(_)
@@ -154,6 +149,18 @@ pub(super) fn resolve(table: &TableInfo, action: &AlterAction) -> Result<Resolve
         | AlterAction::OrderRows(_)
         | AlterAction::Charset { .. } => Ok(ResolvedIds::default()),
     }
+}
+
+fn drop_foreign_key(table: &TableInfo, name: &Name) -> Result<ResolvedIds> {
+    let mut keys = table.foreign_keys.own.iter();
+    let key = keys.find(|key| key.name.lower == name.lower);
+    let missing = || DdlError::CannotDrop {
+        name: name.original.clone(),
+    };
+    Ok(ResolvedIds {
+        foreign_key_id: Some(key.ok_or_else(missing)?.id),
+        ..ResolvedIds::default()
+    })
 }
 
 fn add_index(table: &TableInfo, spec: &IndexSpec) -> Result<ResolvedIds, ActionRejection> {

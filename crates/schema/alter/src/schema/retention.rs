@@ -49,6 +49,8 @@ pub(super) fn preserves_retained_indexes(action: &AlterAction) -> bool {
         | AlterAction::AutoIncrement(_)
         | AlterAction::AutoIdCache(_)
         | AlterAction::ShardRowIds(_)
+        | AlterAction::SetExpiry(_)
+        | AlterAction::RemoveExpiry
         | AlterAction::AutoRandom(_)
         | AlterAction::Options(_)
         | AlterAction::RenameTable(_)

@@ -129,6 +129,11 @@ impl DdlStatement {
         self.script()?.file()
     }
 
+    pub fn expires_rows(&self) -> bool {
+        self.script()
+            .is_some_and(|script| matches!(script.subject, ScriptSubject::Expiry { .. }))
+    }
+
     pub fn imports(&self) -> bool {
         self.import().is_some()
     }
@@ -291,6 +296,8 @@ impl DdlStatement {
                 ScriptSubject::Backfill { table: name, .. } => vec![table(name)],
                 // The jobs that a file submits would otherwise wait for it.
                 ScriptSubject::File(_) => Vec::new(),
+                // A change of the TTL must take effect before the next batch.
+                ScriptSubject::Expiry { .. } => Vec::new(),
             },
             DdlStatement::LockTables { tables } => tables.iter().map(|(name, _)| table(name)).collect(),
             DdlStatement::UnlockTables { .. }
@@ -349,7 +356,7 @@ impl DdlStatement {
             }
             DdlStatement::ImportInto(import) => names(&import.table),
             DdlStatement::Script(script) => match &script.subject {
-                ScriptSubject::Backfill { table, .. } => names(table),
+                ScriptSubject::Backfill { table, .. } | ScriptSubject::Expiry { table } => names(table),
                 ScriptSubject::File(file) => (file.database.original.clone(), String::new()),
             },
             DdlStatement::Program(change) => {

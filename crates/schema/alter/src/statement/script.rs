@@ -1,5 +1,5 @@
-//! The jobs that run SQL statements instead of changing the schema themselves: backfills, migration files, and the
-//! undo of either.
+//! The jobs that run SQL statements instead of changing the schema themselves: backfills, migration files, the undo
+//! of either, and the deletion of expired rows.
 
 use bytes::Bytes;
 use ilmenite_catalog::Name;
@@ -36,6 +36,10 @@ pub enum ScriptSubject {
         inserts: bool,
     },
     File(MigrationFile),
+    /// The rows of a table that its TTL has expired.
+    Expiry {
+        table: TableName,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -63,7 +67,7 @@ impl Script {
     pub fn file(&self) -> Option<&MigrationFile> {
         match &self.subject {
             ScriptSubject::File(file) => Some(file),
-            ScriptSubject::Backfill { .. } => None,
+            ScriptSubject::Backfill { .. } | ScriptSubject::Expiry { .. } => None,
         }
     }
 }

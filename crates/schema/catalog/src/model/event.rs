@@ -104,7 +104,7 @@ impl EventUnit {
     }
 }
 
-/// The interval of `EVERY`.
+/// The interval of `EVERY` or of a table's TTL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventInterval {
     /// The length, counted in the smallest field of `unit`. For `'1:30' HOUR_MINUTE` it is 90.
@@ -119,6 +119,19 @@ pub enum EventPeriod {
 }
 
 impl EventInterval {
+    /// Returns the interval with the numbers `fields`, of which the last is the smallest field of `unit`. Returns
+    /// `None` if the unit has fewer fields.
+    pub fn of_fields(fields: &[u64], unit: EventUnit) -> Option<EventInterval> {
+        let minor_fields = unit.minor_fields();
+        let bases = minor_fields.iter().rev().map(|(_, base)| *base).chain([1]);
+        let (mut count, mut weight) = (0u64, 1);
+        for (field, base) in fields.iter().rev().zip(bases) {
+            count = count.saturating_add(field.saturating_mul(weight));
+            weight *= base;
+        }
+        (fields.len() <= minor_fields.len() + 1).then_some(EventInterval { count, unit })
+    }
+
     pub fn period(&self) -> EventPeriod {
         use EventUnit::*;
         let times = |factor: u64| self.count.saturating_mul(factor);

@@ -74,6 +74,8 @@ job_types! {
     MultiSchemaChange = 61, "alter table multi-schema change";
     RecoverSchema = 63, "flashback schema";
     ReorganizePartition = 64, "alter table reorganize partition";
+    AlterExpiry = 65, "alter table ttl";
+    RemoveExpiry = 67, "alter table no_ttl";
     PartitionBy = 71, "alter table partition by";
     RemovePartitioning = 72, "alter table remove partitioning";
     // These types are specific to Ilmenite.
@@ -94,6 +96,7 @@ job_types! {
     UndoBatch = 214, "undo batch";
     UndoFile = 215, "undo file";
     BatchInsert = 216, "batch insert";
+    ExpireRows = 217, "expire rows";
 }
 
 impl From<JobType> for u8 {
@@ -135,6 +138,7 @@ impl JobType {
                 (ScriptSubject::Backfill { .. }, true) => JobType::UndoBatch,
                 (ScriptSubject::File(_), false) => JobType::ApplyFile,
                 (ScriptSubject::File(_), true) => JobType::UndoFile,
+                (ScriptSubject::Expiry { .. }, _) => JobType::ExpireRows,
             },
             DdlStatement::RecoverTable { .. } => JobType::RecoverTable,
             DdlStatement::RecoverDatabase { .. } => JobType::RecoverSchema,
@@ -204,6 +208,8 @@ impl JobType {
             AlterAction::Comment(_) | AlterAction::Options(_) => JobType::TableComment,
             AlterAction::AutoIncrement(_) => JobType::RebaseAutoId,
             AlterAction::ShardRowIds(_) => JobType::ShardRowIds,
+            AlterAction::SetExpiry(_) => JobType::AlterExpiry,
+            AlterAction::RemoveExpiry => JobType::RemoveExpiry,
             AlterAction::AutoRandom(_) => JobType::ModifyColumn,
             AlterAction::AutoIdCache(_) => JobType::AutoIdCache,
             AlterAction::RenameTable(_) => JobType::RenameTable,

@@ -212,6 +212,7 @@ impl Step<'_> {
             auto_id_cache: 0,
             auto_random: Default::default(),
             shard_row_id_bits: 0,
+            expiry: None,
             max_col_id: 0,
             max_idx_id: 0,
             rows_since: 0,

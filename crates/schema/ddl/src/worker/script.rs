@@ -37,7 +37,7 @@ impl Step<'_> {
             .script()
             .map(|script| (&script.subject, script.is_undo))
         {
-            Some((ScriptSubject::Backfill { table, .. }, _)) => {
+            Some((ScriptSubject::Backfill { table, .. } | ScriptSubject::Expiry { table }, _)) => {
                 let name = table.clone();
                 let (schema, table) = self.require_base_table(&name).await?;
                 (self.job.schema_id, self.job.table_id) = (schema.id, table.id);
@@ -271,6 +271,10 @@ impl Worker {
         txn.delete(source_key(job.id), Check::None)?;
         let head = journal_head(&self.store, job.undoes().unwrap_or(job.id)).await?;
         let head = head.map(|stored| stored.value).unwrap_or_default();
+        if job.statement.expires_rows() {
+            job.row_count = head.state.rows;
+            return Ok(());
+        }
         if let Some(id) = job.undoes() {
             let Some(mut undone) = self.rows.history(id).await? else {
                 return Ok(());

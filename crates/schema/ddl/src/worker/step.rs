@@ -497,10 +497,12 @@ impl<'a> Step<'a> {
     /// until the last rollback step.
     pub(super) async fn begin_rollback(&mut self) -> Result<()> {
         if let Some(script) = self.job.statement.script() {
-            // An undo only stops, and a later one continues its work.
-            let stop = StageJump::Finish(JobState::Cancelled);
-            self.job
-                .jump(if script.is_undo { stop } else { StageJump::RollBack });
+            // An undo or an expiry only stops, and a later one continues its work.
+            let jump = match script.is_undo || self.job.statement.expires_rows() {
+                true => StageJump::Finish(JobState::Cancelled),
+                false => StageJump::RollBack,
+            };
+            self.job.jump(jump);
             return Ok(());
         } else if self.job.statement.imports() {
             return self.roll_back_import().await;

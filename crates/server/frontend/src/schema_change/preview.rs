@@ -15,6 +15,7 @@ use ilmenite_translate::preceding_sort;
 use serde::Serialize;
 
 use super::definitions::{DefinitionChange, definition_changes};
+use super::expiry::expiry_row;
 use super::impact::ImpactFinder;
 use super::instant::{asks_for_instant, check_instant};
 use super::privileges::check_ddl_privileges;
@@ -238,6 +239,7 @@ impl Previewer {
                 .iter()
                 .map(|loss| PreviewRow::of_loss(loss, undo_hours)),
         );
+        rows.extend(Box::pin(expiry_row(ctx, &request.statement, (&before, &after))).await?);
         let is_of_indexes = changes_only_indexes(&request.statement);
         for id in preview.tables.iter().filter(|_| is_of_indexes) {
             if let (Some(old), Some(new)) = (before.table_by_id(*id), after.table_by_id(*id)) {

@@ -127,6 +127,12 @@ fn check_action(ctx: &SessionContext, table: &TableName, action: &AlterAction) -
         // A partial index requires SELECT, because its size reveals how many rows match the condition.
         AlterAction::AddIndex(index) if index.condition.is_some() => on_table(ctx, Privilege::Select, table),
         AlterAction::AddForeignKey(key) => check_references(ctx, table, key),
+        // A TTL deletes rows by a condition.
+        AlterAction::Options(options)
+            if options.expiry.lifetime.is_some() || options.expiry.is_enabled == Some(true) =>
+        {
+            on_table(ctx, Privilege::Select, table).and(on_table(ctx, Privilege::Delete, table))
+        }
         AlterAction::Partitions(PartitionChange::Exchange { with, .. }) => {
             let on_both = |privilege| on_table(ctx, privilege, table).and(on_table(ctx, privilege, with));
             TO_EXCHANGE.into_iter().try_for_each(on_both)

@@ -6,7 +6,7 @@ use ilmenite_parser::{Batch, sql};
 use ilmenite_script::{BackfillKind, BackfillPlan, DmlMode};
 use ilmenite_session::SessionContext;
 
-use super::submit::file_batch_rows;
+use super::submit::default_batch_rows;
 use crate::schema_change::{PreviewRow, job_settings};
 
 /// The approximate time in which a job writes a row or one of its index entries.
@@ -75,7 +75,11 @@ pub(crate) async fn preview_dml(
     has_parameters: bool,
 ) -> Result<Vec<PreviewRow>> {
     let mut rows = match DmlMode::of(ctx, statement, has_parameters).await? {
-        DmlMode::Batches(plan) => vec![batches(statement, &plan, ("in batches", file_batch_rows(ctx)?))],
+        DmlMode::Batches(plan) => vec![batches(
+            statement,
+            &plan,
+            ("in batches", default_batch_rows(ctx)?),
+        )],
         DmlMode::Transaction { rows, obstacle } => {
             let info = "it is only planned, so errors that depend on the rows are not found";
             let row = PreviewRow::new(name_of(statement), "one transaction", info);

@@ -1,13 +1,15 @@
 //! Submits backfills and migration files.
 
+use std::ops::ControlFlow;
+
 use ilmenite_alter::{DdlStatement, JobId, JobRequest, MigrationFile, Script, ScriptSubject, TableName};
 use ilmenite_catalog::Name;
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_formats::decode_script;
 use ilmenite_migration_files::checksum;
-use ilmenite_parser::sql::{self, Expr};
-use ilmenite_parser::{Batch, FileAction, ParsedStatement};
+use ilmenite_parser::sql::{self, Expr, walk_expressions};
+use ilmenite_parser::{Batch, FileAction, ParsedStatement, parse_single};
 use ilmenite_plan::Privilege;
 use ilmenite_script::{BackfillKind, BackfillPlan, refused, source_of};
 use ilmenite_session::SessionContext;
@@ -19,16 +21,16 @@ use ilmenite_vars::Scope;
 use crate::schema_change::{job_settings, submit, wait_for_end};
 
 const MAX_NAME_CHARS: usize = 255;
-/// The size of a file's batches, unless the user has set `tidb_ddl_reorg_batch_size`.
-const FILE_BATCH_ROWS: u32 = 2000;
+/// The size of the batches of a file or an expiry, unless the user has set `tidb_ddl_reorg_batch_size`.
+const DEFAULT_BATCH_ROWS: u32 = 2000;
 
-pub(super) fn file_batch_rows(ctx: &SessionContext) -> Result<u32> {
+pub(crate) fn default_batch_rows(ctx: &SessionContext) -> Result<u32> {
     match ctx
         .vars
         .is_assigned(&ctx.engine.globals, "tidb_ddl_reorg_batch_size")
     {
         true => Ok(job_settings(ctx)?.batch_size),
-        false => Ok(FILE_BATCH_ROWS),
+        false => Ok(DEFAULT_BATCH_ROWS),
     }
 }
 
@@ -49,13 +51,42 @@ fn check_may_submit(ctx: &SessionContext, what: &str) -> Result<()> {
     ctx.table_locks.check_none()?;
     let place = match () {
         () if ctx.txn.in_transaction() => "a transaction",
-        () if !ctx.program_state.call_stack.is_empty() => "a stored program",
         () if ctx.txn.recorder.is_some() => "a migration file",
         () => return Ok(()),
     };
     Err(refused(format!(
         "{what} commits separately, so it cannot run in {place}"
     )))
+}
+
+/// Fails unless a BATCH statement of a stored program has the same meaning in the session of its job.
+fn check_independent_of_program(ctx: &SessionContext, parsed: &ParsedStatement, batch: &Batch) -> Result<()> {
+    let mut variable = None;
+    walk_expressions(&batch.statement, &mut |expr| {
+        if let Expr::Column(column) = expr
+            && ctx
+                .program_state
+                .frame
+                .find(column.table.as_deref(), &column.name)
+                .is_some()
+        {
+            variable = Some(column.name.clone());
+        }
+        ControlFlow::Continue(())
+    });
+    if let Some(name) = variable {
+        return Err(refused(format!(
+            "BATCH runs in a session of its own, so it cannot read the variable {name}; copy it to @{name}"
+        )));
+    }
+    match parse_single(exact_text(parsed)?, ctx.lex_mode())
+        .is_ok_and(|again| again.statement == parsed.statement)
+    {
+        true => Ok(()),
+        false => Err(refused(
+            "the text of BATCH has another meaning outside this stored program; create the program with SET NAMES utf8mb4",
+        )),
+    }
 }
 
 fn request(ctx: &SessionContext, subject: ScriptSubject, query: String, text: &[u8]) -> Result<JobRequest> {
@@ -78,6 +109,9 @@ pub(crate) async fn run_batch(
     sink: &mut dyn ResultSink,
 ) -> Result<StatementOutcome> {
     check_may_submit(ctx, "BATCH")?;
+    if !ctx.program_state.call_stack.is_empty() {
+        check_independent_of_program(ctx, parsed, batch)?;
+    }
     let plan = BackfillPlan::for_batch(ctx, batch).await?;
     plan.check_no_temporary_table()?;
     let subject = ScriptSubject::Backfill {
@@ -173,7 +207,7 @@ pub(crate) async fn file_statement(
                 "a file cannot be rolled back while ilmenite_ddl_undo_hours is 0; set it to 1 or more",
             ));
         }
-        request.settings.batch_size = file_batch_rows(ctx)?;
+        request.settings.batch_size = default_batch_rows(ctx)?;
         job = Some(submit(ctx, request).await?);
     }
     let (state, job) = match ctx.engine.ddl.applied_file(&file).await? {

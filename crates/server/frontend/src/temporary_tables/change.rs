@@ -127,7 +127,10 @@ pub(crate) fn temporary_table(
             if found.kind() != "BASE TABLE" {
                 return Err(Error::wrong_object(&like, "BASE TABLE"));
             }
-            copy_table(found, &Name::new(&create.table.name))?
+            TableInfo {
+                expiry: None,
+                ..copy_table(found, &Name::new(&create.table.name))?
+            }
         }
         _ => {
             return Err(Error::bug(

@@ -288,6 +288,17 @@ fn table_text(
     if !table.comment.is_empty() {
         let _ = write!(text, " COMMENT={}", quoted(&table.comment));
     }
+    if let Some(expiry) = &table.expiry {
+        let _ = write!(
+            text,
+            " /*T![ttl] TTL={} + INTERVAL {} {} */ /*T![ttl] TTL_ENABLE='{}' */ /*T![ttl] TTL_JOB_INTERVAL={} */",
+            identifier(&expiry.column.original),
+            expiry.lifetime.value_text(),
+            expiry.lifetime.unit.as_str(),
+            if expiry.is_enabled { "ON" } else { "OFF" },
+            quoted(&expiry.job_interval)
+        );
+    }
     if let Some(partition) = &table.partition {
         text.push_str(&partition_clause(partition));
     }

@@ -41,6 +41,7 @@ pub(crate) fn table(create: &CreateTable, id: i64) -> TableInfo {
         auto_id_cache: 0,
         auto_random: Default::default(),
         shard_row_id_bits: 0,
+        expiry: None,
         max_idx_id: 0,
         rows_since: 0,
         obstacle: None,

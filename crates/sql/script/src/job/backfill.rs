@@ -125,14 +125,12 @@ impl Runner {
         statement: &ParsedStatement,
         plan: &BackfillPlan,
     ) -> Result<BackfillCursor> {
+        let row_moves = RowMoves::read(&self.session.engine.store, &plan.table).await?;
         let mut cursor = BackfillCursor {
             layout: (plan.table.id, plan.table.physical_ids().max()),
             partitions: plan.table.physical_ids().collect(),
-            row_moves: Some(
-                RowMoves::read(&self.session.engine.store, &plan.table)
-                    .await?
-                    .count(),
-            ),
+            // An expiry may miss a row that moves.
+            row_moves: (!self.task.job.statement.expires_rows()).then_some(row_moves.count()),
             selection: None,
             bindings: plan.bindings.clone(),
             span: Span::default(),

@@ -1,4 +1,4 @@
-//! A result sink that keeps the only row of a standalone expression.
+//! A result sink that keeps the few rows of a standalone expression or an internal query.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use ilmenite_types::{Datum, FieldType};
 type ValueCheck = Box<dyn Fn(&Datum, &FieldType) -> Result<()> + Send>;
 
 #[derive(Default)]
-pub(crate) struct CollectingSink {
+pub struct CollectingSink {
     pub columns: Arc<[ResultColumn]>,
     pub rows: Vec<Row>,
     /// A test of each value and its type, whose error fails the statement.

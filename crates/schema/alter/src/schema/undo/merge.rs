@@ -13,7 +13,7 @@ use super::snapshot::{Definition, Objects, TableChange, TableSnapshot};
 use crate::error::{DdlError, Result};
 use crate::schema::MAX_NAME_CHARS;
 use crate::statement::undo::{ColumnRule, RestoredIdentities, RestoredObject, UndoTarget};
-use crate::statement::{AlterAction, DdlStatement, JobWarning, TableName};
+use crate::statement::{AlterAction, DdlStatement, ExpiryChange, JobWarning, TableName};
 
 /// The three versions of an object or attribute.
 #[derive(Clone, Copy)]
@@ -101,6 +101,7 @@ pub(super) fn plan(
     merge.revert_checks()?;
     merge.revert_foreign_keys()?;
     merge.revert_options(change.next_auto_id)?;
+    merge.revert_expiry()?;
     if let Some(ReversibleChange::Partitioning(partitioning)) = layout.first() {
         let clause = partitioning.clause(table, target.job, &merge.column_names)?;
         merge.actions.push(clause);
@@ -331,6 +332,28 @@ impl Merge<'_> {
             T::KIND
         ));
         new
+    }
+
+    fn revert_expiry(&mut self) -> Result<()> {
+        let now = self.snapshots.now;
+        let merged = self.merge_attribute("TTL", &now.name, self.snapshots.map(|table| &table.expiry))?;
+        if *merged == now.expiry {
+            return Ok(());
+        }
+        let Some(expiry) = merged else {
+            self.actions.push(AlterAction::RemoveExpiry);
+            return Ok(());
+        };
+        let (column, lifetime) = expiry.lifetime;
+        let Some(column) = self.column_names.get(&column).cloned() else {
+            return Err(self.cannot_undo_error("the column of the earlier TTL no longer exists"));
+        };
+        self.actions.push(AlterAction::SetExpiry(ExpiryChange {
+            lifetime: Some((column, lifetime)),
+            is_enabled: Some(expiry.is_enabled),
+            job_interval: Some(expiry.job_interval.clone()),
+        }));
+        Ok(())
     }
 
     fn revert_options(&mut self, next_auto_id: u64) -> Result<()> {

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use ilmenite_catalog::{
-    AutoRandom, CheckInfo, ColumnId, ColumnInfo, ForeignKey, IndexId, IndexInfo, Name, PartitionInfo,
-    SchemaView, TableId, TableInfo,
+    AutoRandom, CheckInfo, ColumnId, ColumnInfo, EventInterval, ForeignKey, IndexId, IndexInfo, Name,
+    PartitionInfo, SchemaView, TableId, TableInfo,
 };
 use ilmenite_parser::{LexMode, SourceTokenKind, source_tokens};
 use ilmenite_types::FieldFlags;
@@ -295,8 +295,29 @@ pub(super) struct TableSnapshot {
     pub auto_random: AutoRandom,
     #[serde(default)]
     pub shard_row_id_bits: u8,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expiry: Option<ExpirySnapshot>,
     pub options: BTreeMap<String, String>,
     pub counter_job: JobId,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct ExpirySnapshot {
+    /// The lineage of the column, and the lifetime that counts from it.
+    pub lifetime: (ColumnId, EventInterval),
+    pub is_enabled: bool,
+    pub job_interval: String,
+}
+
+impl ExpirySnapshot {
+    fn of(table: &TableInfo) -> Option<Self> {
+        let (expiry, column) = table.expiry.as_ref().zip(table.expiry_column())?;
+        Some(ExpirySnapshot {
+            lifetime: (column.lineage(), expiry.lifetime),
+            is_enabled: expiry.is_enabled,
+            job_interval: expiry.job_interval.clone(),
+        })
+    }
 }
 
 impl TableSnapshot {
@@ -332,6 +353,7 @@ impl TableSnapshot {
             indexes: Objects::new(&table, table.indexes.iter().filter_map(index)),
             checks: Objects::new(&table, table.checks.list.iter().map(check)),
             foreign_keys: Objects::new(&table, table.foreign_keys.own.iter().map(key)),
+            expiry: ExpirySnapshot::of(&table),
             name: table.name,
             comment: table.comment,
             charset: (table.charset, table.collate),

@@ -214,16 +214,10 @@ fn interval(value: &Datum, unit: EventUnit) -> Result<EventInterval> {
             text.parse().map_or(0, |number: f64| number.round() as u64)
         }
         _ if minor_fields.is_empty() => fields.first().copied().unwrap_or(0),
-        _ if fields.len() > minor_fields.len() + 1 => return Err(Error::wrong_value("INTERVAL", text)),
-        _ => {
-            let bases = minor_fields.iter().rev().map(|(_, base)| *base).chain([1]);
-            let (mut count, mut weight) = (0u64, 1);
-            for (field, base) in fields.iter().rev().zip(bases) {
-                count = count.saturating_add(field.saturating_mul(weight));
-                weight *= base;
-            }
-            count
-        }
+        _ => match EventInterval::of_fields(&fields, unit) {
+            Some(interval) => interval.count,
+            None => return Err(Error::wrong_value("INTERVAL", text)),
+        },
     };
     match (1..=MAX_INTERVAL_COUNT).contains(&count) {
         true => Ok(EventInterval { count, unit }),
