@@ -19,8 +19,10 @@ codes! {
         "Nothing was restored. Fix the reported problem and run RESTORE again.";
     variable_without_effect(name) = 8144 b"HY000" User "setting {name} has no effect in Ilmenite",
         "This is a warning. The value is stored and can be read back, but is otherwise ignored. You can omit the setting.";
-    expiry_column_type(column) = 8148 b"HY000" User "The TTL column '{column}' must be a DATE, DATETIME or TIMESTAMP";
-    expiry_column_dropped(column) = 8149 b"HY000" User "Cannot drop column '{column}', because the table's TTL uses it; add REMOVE TTL";
+    expiry_column_type(column) = 8148 b"HY000" User "The TTL column '{column}' must be a DATE, DATETIME or TIMESTAMP",
+        "Name another column, or remove the TTL before you change the column's type.";
+    expiry_column_dropped(column) = 8149 b"HY000" User "Cannot drop column '{column}', because the table's TTL uses it",
+        "Add REMOVE TTL to the statement, or a TTL on another column.";
     import_format_unsupported(format) = 8157 b"HY000" User "The FORMAT '{format}' is not supported",
         "IMPORT INTO and EXPORT support the formats 'csv', 'sql' and 'parquet'.";
     import_invalid_uri(reason) = 8158 b"HY000" User "The URI of the data source is invalid. Reason: {reason}",
