@@ -25,7 +25,7 @@ pub struct ExpiredRows {
 }
 
 impl ExpiredRows {
-    /// Returns a session for these statements, whatever the global defaults for clients are.
+    /// Returns a session for these statements. It overrides the global defaults that would affect them.
     pub fn session(engine: &Arc<NodeServices>) -> Box<SessionContext> {
         let mut ctx = Box::new(SessionContext::internal(engine));
         ctx.renew_statement(Arc::default());

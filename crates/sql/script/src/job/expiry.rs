@@ -2,7 +2,7 @@
 //!
 //! The job stores no statement. Every run derives one from the table's present TTL, and any change of the table ends a
 //! run before its next batch commits. A batch locks its rows and evaluates the condition again, so a row whose time has
-//! been extended since the selection stays. Whatever a job misses is left to the next one.
+//! been extended since the selection stays. The next job deletes any row that this one misses.
 
 use std::sync::Arc;
 
