@@ -96,6 +96,18 @@ pub(crate) async fn wait_for(
     }
 }
 
+/// Waits until job `id` is in `schema_state` and reports the transaction of `blocker`.
+///
+/// The state alone does not show that the node has loaded its schema version. The report does, so the node's
+/// next transaction starts on that version.
+pub(crate) async fn wait_until_blocked(conn: &mut Conn, id: i64, schema_state: &str, blocker: &Conn) {
+    let blocker = format!("connection {}", blocker.id());
+    wait_for(conn, id, 120, &format!("{blocker} in {schema_state}"), |job| {
+        job.schema_state == schema_state && job.comments.contains(&blocker)
+    })
+    .await;
+}
+
 /// Waits until all jobs have finished, and returns the latest ones.
 pub(crate) async fn wait_for_all(conn: &mut Conn, seconds: u64) -> Vec<Job> {
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(seconds);

@@ -372,15 +372,12 @@ async fn large_transaction_runs_during_the_build_of_a_unique_index() {
         "SET ilmenite_ddl_async = ON; CREATE UNIQUE INDEX slow ON t (a)",
     )
     .await;
-    let server = &pair.replica_server;
-    let is_in = async |state: &str| {
-        let job = rows(&mut server.connect().await, "ADMIN SHOW DDL JOBS 1").await;
-        job.concat().contains(&state.to_owned())
-    };
-    wait_until(60, "the build has begun", || is_in("delete only")).await;
+    let id = job::newest(&mut pair.replica).await.id;
+    job::wait_until_blocked(&mut pair.replica, id, "delete only", &first).await;
     run(&mut reader, "BEGIN; SELECT * FROM t").await;
     run(&mut first, "COMMIT").await;
-    wait_until(60, "writers maintain the index", || is_in("write only")).await;
+    job::wait_until_blocked(&mut pair.replica, id, "write only", &reader).await;
+    let server = &pair.replica_server;
     let fill = "INSERT INTO t WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 700) \
                 SELECT i, i, REPEAT('x', 60000) FROM n";
     run(&mut pair.source, fill).await;

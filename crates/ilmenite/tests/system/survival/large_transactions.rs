@@ -550,16 +550,10 @@ async fn large_transaction_runs_beside_a_build() {
         )
         .await;
         let id = job::newest(conn).await.id;
-        job::wait_for(conn, id, 120, "the first state", |job| {
-            job.schema_state == "delete only"
-        })
-        .await;
+        job::wait_until_blocked(conn, id, "delete only", first).await;
         run(second, "BEGIN; UPDATE big SET n = 0 WHERE id = -1").await;
         run(first, "COMMIT").await;
-        job::wait_for(conn, id, 120, "the second state", |job| {
-            job.schema_state == "write only"
-        })
-        .await;
+        job::wait_until_blocked(conn, id, "write only", second).await;
         let update = format!(
             "UPDATE big SET n = n + 10000, body = REPEAT('{round}', {})",
             body_bytes()
