@@ -195,6 +195,25 @@ struct StoredEntries {
     resumed: EntryDigest,
 }
 
+/// The destination of a scan's rows.
+enum PassSink<'a> {
+    /// One sorter per index receives that index's entries.
+    Sorters(Vec<RunSorter>),
+    /// The entries are sent to the nodes that sort them in memory.
+    Shuffle(Box<Outbox<'a>>),
+    /// Whole rows are copied to another table. See `RowCopyState::add_batch` for the sorters.
+    RowCopy(Box<RowCopyState<'a>>, Vec<RunSorter>),
+}
+
+impl PassSink<'_> {
+    fn sorters(&mut self) -> &mut [RunSorter] {
+        match self {
+            PassSink::Sorters(sorters) | PassSink::RowCopy(_, sorters) => sorters,
+            PassSink::Shuffle(_) => &mut [],
+        }
+    }
+}
+
 /// One scan of a subtask's ranges, which generates the entries of a subset of the indexes.
 struct ReadPass<'a> {
     shared: &'a ReadIndexContext<'a>,
@@ -202,13 +221,9 @@ struct ReadPass<'a> {
     /// For each index, the prefix that its keys are sorted without.
     prefixes: Vec<Vec<u8>>,
     entries: IndexEntries,
-    /// One sorter per index. Empty in an in-memory shuffle, where `outbox` sends the entries to the nodes
-    /// that sort them.
-    sorters: Vec<RunSorter>,
+    sink: PassSink<'a>,
+    /// For each sorter, the runs that it has stored.
     stored: Vec<StoredEntries>,
-    outbox: Option<Outbox<'a>>,
-    /// The row copier, if this pass copies whole rows instead of generating index entries.
-    row_copy: Option<RowCopyState<'a>>,
     /// The statistics collector of an import. It is dropped if collection fails.
     statistics: Option<PartialStatistics>,
 }
@@ -246,6 +261,24 @@ impl<'a> ReadPass<'a> {
                 resumed: earlier.entries,
             });
         }
+        let copier = match ids {
+            [COPIES] | [COPIES, SAVED_ROWS] => shared.meta.copier()?,
+            _ => None,
+        };
+        let sink = if let Some(copier) = copier {
+            let row_copy = RowCopyState::new(copier, &shared.meta.table, shared.context.subtask.ordinal);
+            PassSink::RowCopy(Box::new(row_copy), sorters)
+        } else if let Some(layout) = shared.shuffle_layout {
+            PassSink::Shuffle(Box::new(Outbox::new(
+                shared.engine,
+                shared.context,
+                layout,
+                ids,
+                &state.sent,
+            )))
+        } else {
+            PassSink::Sorters(sorters)
+        };
         Ok(ReadPass {
             shared,
             ids,
@@ -254,17 +287,8 @@ impl<'a> ReadPass<'a> {
                 .map(|id| shared.meta.key_prefix(*id, shared.partition))
                 .collect(),
             entries: shared.meta.index_entries(ids)?,
-            row_copy: match ids {
-                [COPIES] | [COPIES, SAVED_ROWS] => shared.meta.copier()?.map(|copier| {
-                    RowCopyState::new(copier, &shared.meta.table, shared.context.subtask.ordinal)
-                }),
-                _ => None,
-            },
-            outbox: shared
-                .shuffle_layout
-                .map(|layout| Outbox::new(shared.engine, shared.context, layout, ids, &state.sent)),
+            sink,
             statistics: None,
-            sorters,
             stored,
         })
     }
@@ -288,9 +312,9 @@ impl<'a> ReadPass<'a> {
             true => Projection::for_indexes(&meta.table, self.ids).map_err(DdlError::from)?,
             false => None,
         };
-        let bottleneck = match self.outbox {
-            Some(_) => Bottleneck::Network,
-            None => Bottleneck::ObjectStorage,
+        let bottleneck = match self.sink {
+            PassSink::Shuffle(_) => Bottleneck::Network,
+            PassSink::Sorters(_) | PassSink::RowCopy(..) => Bottleneck::ObjectStorage,
         };
         let (ranges, mut batch) = (self.shared.part.ranges(), KvBatch::new());
         let mut checkpoints = Checkpoints::new(engine, context);
@@ -340,8 +364,8 @@ impl<'a> ReadPass<'a> {
     /// Returns whether to record a checkpoint after a batch of `rows` rows. While the entries are only in
     /// memory, only a pause causes one. An import has none, because it cannot resume its statistics and row
     /// numbering.
-    fn wants_checkpoint(&self, checkpoints: &Checkpoints<'_>, rows: usize) -> bool {
-        let mut spilling = self.sorters.iter().filter(|sorter| !sorter.is_in_memory());
+    fn wants_checkpoint(&mut self, checkpoints: &Checkpoints<'_>, rows: usize) -> bool {
+        let mut spilling = self.sink.sorters().iter().filter(|sorter| !sorter.is_in_memory());
         let is_due = checkpoints.intervals_elapsed(EARLY_CHECKPOINT_INTERVALS)
             && spilling.any(|sorter| {
                 sorter.is_nearly_full(rows) || checkpoints.intervals_elapsed(FORCED_CHECKPOINT_INTERVALS)
@@ -352,12 +376,12 @@ impl<'a> ReadPass<'a> {
     /// Stores all entries so far, and returns the state from which another attempt can continue.
     async fn checkpoint(&mut self, state: &ReadState) -> Result<ReadState, TaskError> {
         let mut checkpoint = state.clone();
-        if let Some(outbox) = &mut self.outbox {
+        if let PassSink::Shuffle(outbox) = &mut self.sink {
             checkpoint.sent = outbox.flush().await?;
         }
-        for at in 0..self.sorters.len() {
-            let runs = self.sorters[at].flush_runs().await.map_err(sort_error)?;
-            let sorter = &self.sorters[at];
+        for at in 0..self.stored.len() {
+            let sorter = &mut self.sink.sorters()[at];
+            let runs = sorter.flush_runs().await.map_err(sort_error)?;
             fail_on_duplicates(
                 self.shared.meta,
                 self.ids[at],
@@ -405,8 +429,8 @@ impl<'a> ReadPass<'a> {
         {
             self.statistics = None;
         }
-        if let Some(row_copy) = &mut self.row_copy {
-            return row_copy.add_batch(rows, &mut self.sorters).await;
+        if let PassSink::RowCopy(row_copy, sorters) = &mut self.sink {
+            return row_copy.add_batch(rows, sorters).await;
         }
         let lost = &self.shared.part.lost;
         let layout = self.shared.meta.layout.as_ref().filter(|_| !lost.is_empty());
@@ -414,14 +438,14 @@ impl<'a> ReadPass<'a> {
         while let Some((at, entries)) = cursor.next_entries().map_err(DdlError::from)? {
             let prefix_len = self.prefixes[at].len();
             let entries = entries.iter().map(|(key, value)| (&key[prefix_len..], value));
-            match (&mut self.outbox, layout) {
-                (Some(outbox), _) => outbox.add(at, entries).await?,
-                (None, None) => self.sorters[at].add_all(entries).await.map_err(sort_error)?,
-                (None, Some(layout)) => {
+            match (&mut self.sink, layout) {
+                (PassSink::Shuffle(outbox), _) => outbox.add(at, entries).await?,
+                (sink, None) => sink.sorters()[at].add_all(entries).await.map_err(sort_error)?,
+                (sink, Some(layout)) => {
                     let ranges = layout.index_ranges(self.ids[at]);
                     let is_lost = |key| lost.binary_search(&layout.find(&ranges, key)).is_ok();
                     let entries = entries.filter(|(key, _)| is_lost(key));
-                    self.sorters[at].add_all(entries).await.map_err(sort_error)?;
+                    sink.sorters()[at].add_all(entries).await.map_err(sort_error)?;
                 }
             }
         }
@@ -430,27 +454,15 @@ impl<'a> ReadPass<'a> {
 
     /// Finishes sorting, ingests the indexes that fit in memory, and adds each index's result to the output.
     async fn finish(mut self, state: &mut ReadState) -> Result<(), TaskError> {
-        if let Some(mut outbox) = self.outbox.take() {
-            let finished = self
-                .shared
-                .context
-                .report
-                .waiting_for(Bottleneck::Network, outbox.flush());
-            let sent = finished.await?;
-            state.output.pushed = sent.entries;
-            let indexes = self.ids.iter().zip(sent.digests);
-            state.output.indexes = indexes
-                .map(|(&index_id, entries)| ReadIndexOutput {
-                    index_id,
-                    entries,
-                    ..ReadIndexOutput::default()
-                })
-                .collect();
-            return Ok(());
-        }
+        let (sorters, ordered_ingest) = match std::mem::replace(&mut self.sink, PassSink::Sorters(Vec::new()))
+        {
+            PassSink::Sorters(sorters) => (sorters, None),
+            PassSink::RowCopy(row_copy, sorters) => (sorters, row_copy.ordered_ingest),
+            PassSink::Shuffle(mut outbox) => return self.finish_shuffle(&mut outbox, state).await,
+        };
         let mut failure: Option<BuildFailure> = None;
         let mut all = Vec::with_capacity(self.ids.len());
-        for (at, sorter) in std::mem::take(&mut self.sorters).into_iter().enumerate() {
+        for (at, sorter) in sorters.into_iter().enumerate() {
             let sorted = self
                 .shared
                 .context
@@ -486,13 +498,32 @@ impl<'a> ReadPass<'a> {
         }
         // Commit the presorted rows that bypassed the sort last. An attempt that fails is then unlikely to
         // leave rows in the store before it is retried.
-        let ordered_ingest = self.row_copy.take().and_then(|row_copy| row_copy.ordered_ingest);
         if let (Some(ordered_ingest), [index]) = (ordered_ingest, &mut indexes[..]) {
             index.ingested = ordered_ingest.finish().await?;
             index.entries.merge(&index.ingested);
         }
         self.shared.report(state.progress);
         state.output.indexes.extend(indexes);
+        Ok(())
+    }
+
+    /// Sends the remaining entries, and adds each index's result to the output.
+    async fn finish_shuffle(
+        &mut self,
+        outbox: &mut Outbox<'_>,
+        state: &mut ReadState,
+    ) -> Result<(), TaskError> {
+        let report = &self.shared.context.report;
+        let sent = report.waiting_for(Bottleneck::Network, outbox.flush()).await?;
+        state.output.pushed = sent.entries;
+        let indexes = self.ids.iter().zip(sent.digests);
+        state.output.indexes = indexes
+            .map(|(&index_id, entries)| ReadIndexOutput {
+                index_id,
+                entries,
+                ..ReadIndexOutput::default()
+            })
+            .collect();
         Ok(())
     }
 

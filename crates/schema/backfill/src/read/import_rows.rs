@@ -8,7 +8,7 @@ use ilmenite_codec::key::record_range;
 use ilmenite_store::{KeyRange, KvBatch};
 use ilmenite_task::{Progress, TaskError};
 
-use super::{ReadIndexContext, ReadPass, ReadState};
+use super::{PassSink, ReadIndexContext, ReadPass, ReadState};
 use crate::conflict_resolution::SurvivingRowReader;
 use crate::import::{ImportDiagnostics, ImportPart, ImportRowSink};
 use crate::meta::{BackfillRowSource, cancelled, sort_error};
@@ -28,7 +28,7 @@ impl ReadPass<'_> {
         match &shared.part.source {
             BackfillRowSource::Table => {
                 self.begin_ordered_ingest(u64::MAX).await?;
-                if let Some(row_copy) = &mut self.row_copy {
+                if let PassSink::RowCopy(row_copy, _) = &mut self.sink {
                     row_copy.rows_already_stored = import.state.in_place;
                 }
                 self.read(None, state).await?;
@@ -52,7 +52,7 @@ impl ReadPass<'_> {
                 while survivors.next_batch(&mut rows).await? {
                     self.sort(&rows).await?;
                     for (key, row) in survivors.captured.iter() {
-                        self.sorters[0].add(key, row).await.map_err(sort_error)?;
+                        self.sink.sorters()[0].add(key, row).await.map_err(sort_error)?;
                     }
                     output.rows += u64::from(saved_rows.is_new) * rows.len() as u64;
                     progress.rows += rows.len() as u64;
@@ -69,7 +69,7 @@ impl ReadPass<'_> {
     /// Starts ingesting presorted rows without a sort, if that is allowed and worthwhile for an input of
     /// approximately `bytes` bytes.
     async fn begin_ordered_ingest(&mut self, bytes: u64) -> Result<(), TaskError> {
-        if let Some(row_copy) = &mut self.row_copy {
+        if let PassSink::RowCopy(row_copy, _) = &mut self.sink {
             row_copy.ordered_ingest =
                 OrderedIngest::begin(self.shared.engine, self.shared.context, self.shared.meta, bytes)
                     .await?;
