@@ -444,6 +444,10 @@ async fn answer(
     sql: &str,
     watched: TransferProgressSource<'_>,
 ) -> Result<(Option<Row>, u64), String> {
+    // The exit code must report the job's outcome, whatever the server's default is.
+    conn.query_drop("SET ilmenite_ddl_async = OFF")
+        .await
+        .map_err(text)?;
     let id = conn.id();
     let watching = async {
         tokio::time::sleep(EVERY).await;

@@ -10,7 +10,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::support::cluster::Cluster;
-use crate::support::{Server, admin_check, binary, connect_as, output, rows, run, wait_until, within};
+use crate::support::{Server, admin_check, binary, connect_as, job, output, rows, run, wait_until, within};
 
 /// Returns the number of accounts, which is a multiple of 5,000.
 fn account_count() -> i64 {
@@ -135,6 +135,7 @@ async fn backup_rounds(count: u64, seed: u64) {
         if !disturbed(&mut server, &restore, kill, &mut rng).await {
             cut_off += 1;
             let mut conn = server.connect().await;
+            job::wait_for_all(&mut conn, 300).await;
             // The interrupted restore must have created either everything or nothing.
             match conn.query_drop(&restore).await {
                 Ok(()) => {}

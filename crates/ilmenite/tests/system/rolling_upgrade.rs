@@ -9,7 +9,9 @@ use crate::support::cluster::StoreProcess;
 use crate::support::http::ConsoleClient;
 use crate::support::shipping::{archive_uri, wait_for_standby, wait_until_ready};
 use crate::support::writers::{Writers, wait_for_commits};
-use crate::support::{Server, admin_check, code, connect_as, job, number, refused, rows, run, wait_until};
+use crate::support::{
+    Server, admin_check, code, connect_as, job, number, refused, rows, run, value, wait_until,
+};
 
 /// The statements that need the newest cluster version. A change that adds a version replaces them.
 const NEW_FEATURES: [&str; 4] = [
@@ -296,6 +298,16 @@ async fn new_cluster_starts_at_the_newest_version_that_its_store_supports() {
     let node = Server::on(Some(store.url()), &[]).await;
     let conn = &mut node.connect().await;
     assert_eq!(status(conn).await, ["pending", "the store"]);
+
+    // Older nodes could not read the jobs of these statements, so they run without.
+    let own = node.objects_uri();
+    run(conn, "CREATE TABLE own AS SELECT 7 AS n").await;
+    run(conn, &format!("BACKUP TABLE own TO '{own}/backup'")).await;
+    run(conn, &format!("EXPORT TABLE own TO '{own}/export'")).await;
+    run(conn, &format!("RESTORE TABLE own TO again FROM '{own}/backup'")).await;
+    assert_eq!(value(conn, "SELECT n FROM again").await, "7");
+    let types = "SELECT DISTINCT JOB_TYPE FROM information_schema.ddl_jobs WHERE TABLE_NAME <> 'own' AND JOB_TYPE <> 'create schema'";
+    assert_eq!(rows(conn, types).await, [["create table"]]);
 
     // A backup cannot bring a feature into a cluster whose version lacks it.
     let other = Server::start().await;

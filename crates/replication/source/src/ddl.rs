@@ -123,6 +123,7 @@ pub(crate) async fn log_actions(store: &StoreRef, change: &SchemaChange<'_>) -> 
         }
         DdlStatement::ImportInto(_) => import(&mut log, change, &job)?,
         DdlStatement::Script(_)
+        | DdlStatement::Registered(_)
         | DdlStatement::CreateSequence { .. }
         | DdlStatement::AlterSequence { .. }
         | DdlStatement::DropSequences { .. }

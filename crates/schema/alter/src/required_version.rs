@@ -3,7 +3,7 @@
 use ilmenite_catalog::{Catalog, ColumnInfo, Error, MysqlPlacement, PartitionInfo, Result, TableInfo};
 use ilmenite_parser::split_time_zone;
 use ilmenite_store::cluster_version::{
-    ClusterVersion, MARIADB_TYPES, ROW_EXPIRY, SAFE_DEFAULTS, SCRIPT_JOBS, SHARDED_IDS,
+    ClusterVersion, MARIADB_TYPES, REGISTERED_JOBS, ROW_EXPIRY, SAFE_DEFAULTS, SCRIPT_JOBS, SHARDED_IDS,
 };
 use ilmenite_types::{Collation, is_utc_name};
 
@@ -139,6 +139,9 @@ impl DdlStatement {
             }
             DdlStatement::Script(_) => {
                 return require(catalog, vec![(SCRIPT_JOBS, "BATCH or a migration file")]).await;
+            }
+            DdlStatement::Registered(job) => {
+                return catalog.require_version(REGISTERED_JOBS, &job.kind).await;
             }
             DdlStatement::CreateTable(create) => vec![&create.table],
             DdlStatement::AdoptTables(adopt) => adopt.tables.iter().map(|adopt| &adopt.table).collect(),

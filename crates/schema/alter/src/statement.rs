@@ -4,6 +4,7 @@
 
 pub(crate) mod program;
 pub(crate) mod properties;
+pub(crate) mod registered;
 mod row_expressions;
 pub(crate) mod script;
 pub(crate) mod undo;
@@ -107,6 +108,7 @@ pub enum DdlStatement {
     },
     ImportInto(Box<ImportInto>),
     Script(Box<script::Script>),
+    Registered(Box<registered::RegisteredJob>),
     /// Recovers the table most recently dropped or truncated under the name `table`, or by `job`. `to` gives
     /// the recovered table a new name.
     RecoverTable {

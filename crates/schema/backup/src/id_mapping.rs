@@ -1,5 +1,7 @@
 //! Maps the table ids in a backup to the new ids of the restored tables.
 
+use std::ops::Range;
+
 use ilmenite_catalog::{ForeignKeyTarget, TableId, TableInfo};
 use serde::{Deserialize, Serialize};
 
@@ -41,7 +43,7 @@ impl TableIdMapping {
         self.old.iter().copied()
     }
 
-    pub fn all_new(&self) -> impl Iterator<Item = TableId> + use<> {
+    pub fn all_new(&self) -> Range<TableId> {
         self.first..self.first + self.old.len() as TableId
     }
 

@@ -1,7 +1,8 @@
-//! Submits and tracks backup, restore and export jobs.
+//! Submits and lists the tasks of backups, restores and exports.
 //!
-//! Each job is a distributed task plus a job record that holds the storage URI. The submitting session
-//! cancels a job by setting a flag in the record, which the subtasks poll.
+//! Each task has a record that holds its storage URI. A job of `ilmenite_transfer` pauses and cancels the task. While
+//! the cluster version allows no such job, the submitting session cancels it through a flag in the record, which the
+//! subtasks poll.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use ilmenite_base::{ErrorClass, JsonCodec, json_codec, rng};
-use ilmenite_catalog::{Catalog, TableId};
+use ilmenite_catalog::{Catalog, OwnerTerm, TableId};
 use ilmenite_objstore::ObjectStorage;
 use ilmenite_sort::MemoryBudget;
 use ilmenite_store::rows::{self, StoredMetadataRow, encode};
@@ -71,6 +72,8 @@ pub enum BackupOperation {
 }
 
 pub struct BackupJobRequest {
+    /// A key from `Backups::new_task_key`.
+    pub task_key: String,
     pub work: BackupOperation,
     pub uri: String,
     /// The rate limit per node in bytes per second. 0 means unlimited.
@@ -91,7 +94,7 @@ struct BackupJobRecord {
     /// The rate limit per node. 0 means unlimited.
     bytes_per_second: u64,
     /// For a restore, the id of one restored table, which is used to check whether the tables were added to a
-    /// schema. It is cleared when the submitting session reports that they were.
+    /// schema. It is cleared once they have been.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     awaited: Option<TableId>,
 }
@@ -179,15 +182,18 @@ impl Backups {
         Ok(())
     }
 
-    /// Submits the job as a distributed task and returns the task's id.
+    pub fn new_task_key() -> String {
+        format!("backup/{}", rng::hex_id())
+    }
+
+    /// Submits the request as a distributed task and returns the task's id.
     pub async fn submit(self: &Arc<Self>, tasks: &Arc<Tasks>, request: BackupJobRequest) -> Result<TaskId> {
         self.forget_old(tasks).await?;
-        let name = rng::hex_id();
         let place = ObjectStorage::reopen(&request.uri)?.redacted_uri().to_owned();
         let (mut pinned_node, mut awaited) = (None, None);
         let (kind, meta) = match request.work {
             BackupOperation::Backup(spec) => {
-                let directory = format!("data-{name}");
+                let directory = format!("data-{}", rng::hex_id());
                 (CopyKind::NAME, CopyMeta { spec, directory }.to_json_value())
             }
             BackupOperation::Restore {
@@ -207,7 +213,7 @@ impl Backups {
             BackupOperation::Export(spec) => (ExportKind::NAME, spec.to_json_value()),
         };
         let spec = TaskSpec {
-            key: format!("backup/{name}"),
+            key: request.task_key,
             kind: kind.into(),
             meta: meta.map_err(|e| Error::Bug(format!("cannot encode the task's metadata: {e}")))?,
             concurrency: request.concurrency,
@@ -242,27 +248,12 @@ impl Backups {
         Ok(id)
     }
 
-    /// Waits for the task to finish, reporting the number of entries processed so far to `moved`. Triggering
-    /// `cancel` also cancels the job. Fails with `Failed` or `Cancelled`.
-    pub async fn wait(
-        &self,
-        tasks: &Tasks,
-        id: TaskId,
-        cancel: &CancellationToken,
-        mut moved: impl FnMut(u64) + Send,
-    ) -> Result<Task> {
-        let watched = tasks.watch(id, cancel, |status| {
-            moved(status.steps.iter().map(|step| step.progress.rows).sum());
-        });
-        let task = match watched.await {
-            Ok(task) => task,
-            Err(ilmenite_task::Error::Cancelled) => {
-                // Set the job's cancellation flag and return without waiting. The nodes notice the flag and
-                // delete their partial output in the background.
-                self.mark_cancelled(id).await?;
-                return Err(Error::Cancelled);
-            }
-            Err(error) => return Err(error.into()),
+    /// Waits for the task to succeed. Fails with `Failed`, or with `Cancelled` if `cancel` fires. The task then
+    /// continues.
+    pub async fn wait(tasks: &Tasks, id: TaskId, cancel: &CancellationToken) -> Result<Task> {
+        let task = match tasks.wait(id, cancel).await {
+            Err(ilmenite_task::Error::Cancelled) => return Err(Error::Cancelled),
+            task => task?,
         };
         match (task.state, task.error.clone()) {
             (TaskState::Succeed, _) => Ok(task),
@@ -282,17 +273,10 @@ impl Backups {
                 if let (Some(table), TaskState::Succeed) = (job.value.awaited, status.task.state) {
                     self.show_adoption(table, &mut status.task).await?;
                 }
-                let planned: u32 = status.steps.iter().map(|step| step.subtasks).sum();
-                let done: f64 = status.steps.iter().map(|step| step.done).sum();
                 found.push(JobStatus {
                     place: job.value.place,
                     connection: job.value.connection,
-                    done: match status.task.state {
-                        TaskState::Succeed => 1.0,
-                        // Add one to the number of planned subtasks, to account for the task's last step,
-                        // which has not been planned yet.
-                        _ => done / f64::from(planned + 1),
-                    },
+                    done: status.fraction(),
                     missing_node: status.missing_node(),
                     task: status.task,
                 });
@@ -303,7 +287,7 @@ impl Backups {
     }
 
     /// Corrects the displayed state of a restore whose task has succeeded. The restore is complete only when
-    /// its session has added the tables to a schema, and the session may disconnect or fail before that.
+    /// the tables have been added to a schema, and it may fail or be cancelled before that.
     async fn show_adoption(&self, table: TableId, task: &mut Task) -> Result<()> {
         let catalog = &self.config.catalog;
         if catalog.is_private(table).await? {
@@ -344,25 +328,43 @@ impl Backups {
 
     async fn forget_old(&self, tasks: &Arc<Tasks>) -> Result<()> {
         let jobs = self.jobs().await?;
-        for (id, job) in jobs.iter().take(jobs.len().saturating_sub(KEPT)) {
+        for (id, _) in jobs.iter().take(jobs.len().saturating_sub(KEPT)) {
             let task = tasks.get(*id).await?.map(|status| status.task);
             if task.as_ref().is_some_and(|task| !task.state.is_final()) {
                 continue;
             }
-            let options = self.config.catalog.commit_options()?;
-            run_txn(self.store(), options, |txn| {
-                let (tasks, task, key) = (tasks.clone(), task.clone(), job.key.clone());
-                async move {
-                    if let Some(task) = task {
-                        tasks.forget(txn, &task).await?;
-                    }
-                    Ok::<_, Error>(txn.delete(key, Check::None)?)
-                }
-                .boxed()
-            })
-            .await?;
+            self.forget(tasks, *id, task).await?;
         }
         Ok(())
+    }
+
+    /// Stops a task and removes it from the list, so that its key can be used again.
+    pub async fn discard(
+        &self,
+        tasks: &Arc<Tasks>,
+        id: TaskId,
+        term: &OwnerTerm,
+        cancel: &CancellationToken,
+    ) -> Result<()> {
+        let reason = TaskError::new(ErrorClass::Cancelled, "the restore starts again");
+        tasks.cancel(id, reason, term).await?;
+        let task = tasks.wait(id, cancel).await?;
+        self.forget(tasks, id, Some(task)).await
+    }
+
+    /// Deletes the record of an ended task, and the task if it still exists.
+    async fn forget(&self, tasks: &Arc<Tasks>, id: TaskId, task: Option<Task>) -> Result<()> {
+        run_txn(self.store(), self.config.catalog.commit_options()?, |txn| {
+            let (tasks, task) = (tasks.clone(), task.clone());
+            async move {
+                if let Some(task) = task {
+                    tasks.forget(txn, &task).await?;
+                }
+                Ok(txn.delete(job_key(id), Check::None)?)
+            }
+            .boxed()
+        })
+        .await
     }
 
     async fn change(&self, task: TaskId, edit: fn(&mut BackupJobRecord)) -> Result<()> {
@@ -381,8 +383,8 @@ impl Backups {
         .await
     }
 
-    /// Marks the job as cancelled.
-    async fn mark_cancelled(&self, task: TaskId) -> Result<()> {
+    /// Makes the task fail and delete its partial output in the background. Any node may call this.
+    pub async fn mark_cancelled(&self, task: TaskId) -> Result<()> {
         self.change(task, |job| job.cancelled = true).await
     }
 
@@ -430,8 +432,8 @@ pub(crate) struct SubtaskThrottle<'a> {
     backups: &'a Backups,
     task: TaskId,
     cancel: &'a CancellationToken,
-    /// For a restore, one of the tables being restored. Until the restore completes, it is a temporary table
-    /// of the submitting session. If it no longer is, the subtask is cancelled.
+    /// For a restore, one of the tables being restored. Until the restore completes, it is a private table
+    /// of its job or session. If it no longer is, the subtask is cancelled.
     needs: Option<TableId>,
     limiter: ByteRateLimiter,
     looked_at: Option<Instant>,

@@ -12,13 +12,13 @@
 //! - `copy`: the backup task. It protects a snapshot from garbage collection, copies key ranges and writes
 //!   the `manifest`.
 //! - `restore`: the restore task. It ingests the runs under new table ids (`id_mapping`) that no schema
-//!   refers to yet. The submitting session then makes all tables visible atomically.
+//!   refers to yet. A schema change then makes all tables visible atomically.
 //! - `export`: the export task. It writes rows, not key-value pairs, to `export_files` that other programs
 //!   can read.
 //! - `from_log`: builds a backup from any point in time that an archived log covers.
 //! - `log_archive`: the archived binary log at a backup destination, and the plan of a recovery from it.
 //! - `document` and `runs`: the two kinds of objects at a destination. `location` compares destinations.
-//! - `jobs`: the job record of each task, which holds the storage URI and the cancellation flag.
+//! - `jobs`: submits and lists the tasks, and keeps the storage URI of each.
 //! - `scope` and `snapshot`: select the tables and read their keys at one timestamp. `contents` leaves out
 //!   the values of dropped columns.
 

@@ -312,8 +312,8 @@ impl TaskKind for RestoreKind {
         &["restore"]
     }
 
-    /// A restore from one node's local directory fails when that node is gone, because the session that
-    /// submitted the restore ran on that node too.
+    /// A restore from one node's local directory fails when that node is gone, because the directory is
+    /// temporary.
     fn ends_with_its_node(&self) -> bool {
         true
     }
@@ -356,5 +356,17 @@ impl TaskKind for RestoreKind {
         }
         self.0.forget_uri(task.id).await.map_err(failed)?;
         Ok(Cleanup::Done)
+    }
+}
+
+impl Backups {
+    /// Returns the ids under which a restore task ingests its tables.
+    pub fn restored_ids(task: &Task) -> Result<TableIdMapping> {
+        Ok(task
+            .meta
+            .parsed::<RestoreMeta>()
+            .map_err(Error::Failed)?
+            .ids
+            .clone())
     }
 }

@@ -43,6 +43,9 @@ pub struct SessionId {
 pub struct TemporaryTableRecord {
     pub id: TableId,
     pub session: SessionId,
+    /// The job that fills the table. The table then lasts as long as that job, and not as long as `session`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<i64>,
     /// Whether the table's rows are being deleted. The table can then no longer be converted into a regular
     /// table.
     #[serde(default)]

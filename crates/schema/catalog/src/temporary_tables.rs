@@ -14,16 +14,17 @@ use crate::{Catalog, SessionId, TableId, TableInfo, TemporaryTableRecord, keys};
 
 impl Catalog {
     /// Allocates `count` consecutive ids for a session's temporary tables and their partitions, and returns
-    /// the first. The ownership records are written here, before any rows exist.
+    /// the first. The ownership records are written here, before any rows exist. See `TemporaryTableRecord` for `job`.
     pub fn new_private_tables<'a>(
         &'a self,
         session: &'a SessionId,
+        job: Option<i64>,
         count: usize,
     ) -> BoxFuture<'a, Result<TableId>> {
         Box::pin(async move {
             let session = session.clone();
             run_txn(&self.store, self.commit_options()?, move |txn| {
-                note(txn, session.clone(), count as i64).boxed()
+                note(txn, session.clone(), job, count as i64).boxed()
             })
             .await
         })
@@ -102,12 +103,13 @@ impl Catalog {
     }
 }
 
-async fn note(txn: &mut Transaction, session: SessionId, count: i64) -> Result<TableId> {
+async fn note(txn: &mut Transaction, session: SessionId, job: Option<i64>, count: i64) -> Result<TableId> {
     let first = Meta::new(txn).alloc_global_ids(count).await?;
     for id in first..first + count {
         let table = TemporaryTableRecord {
             id,
             session: session.clone(),
+            job,
             dropped: false,
         };
         txn.put(keys::private(id), encode(&table)?, Check::None)?;

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use ilmenite_alter::{
-    DdlError, DdlStatement, ForcePolicy, InvolvedObject, JobChange, JobId, JobOrigin, JobOutcome, JobRequest,
-    Result,
+    DdlError, ForcePolicy, InvolvedObject, JobChange, JobId, JobOutcome, JobRequest, Result,
 };
 use ilmenite_base::{ErrorClass, RetryPolicy};
 use ilmenite_catalog::{Catalog, Topic};
+use ilmenite_job::UntypedJobKind;
 use ilmenite_store::StoreRef;
 use ilmenite_store::rows::StoredMetadataRow;
 use ilmenite_store::{Check, Transaction, TxnMode};
@@ -17,7 +17,7 @@ use ilmenite_task::{TaskKind, Tasks};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use crate::followed::{FollowedTables, admit};
+use crate::followed::FollowedTables;
 use crate::host::JobHost;
 use crate::job::{
     Job, JobStage, JobState, JobStore, Rollback, UnreadableJob, job_key, source_key, storage_key,
@@ -25,7 +25,7 @@ use crate::job::{
 use crate::preview::Simulation;
 use crate::preview::import::{ImportPreview, preview_import};
 use crate::throttle::{BuildThrottler, ThrottleLimits};
-use crate::worker::Worker;
+use crate::worker::{Submitter, Worker};
 use ilmenite_backfill::numbering::NumberKind;
 use ilmenite_backfill::preflight::{PreflightKind, PreflightRequests};
 use ilmenite_backfill::shuffle::{ShuffleKind, ShuffleTransport};
@@ -38,12 +38,6 @@ const JOB_UPDATE_RETRY: RetryPolicy = RetryPolicy {
     max_elapsed: Duration::from_secs(60),
     base_delay: Duration::from_millis(1),
     max_delay: Duration::from_millis(50),
-};
-/// How long a client waits for its job while the store is unavailable. After that, the client gets an error
-/// saying that the job continues in the background.
-const STORE_OUTAGE_RETRY: RetryPolicy = RetryPolicy {
-    max_elapsed: Duration::from_secs(600),
-    ..RetryPolicy::endless(Duration::ZERO, Duration::ZERO)
 };
 
 /// The reason given when a command is rejected because its job is already in the history.
@@ -82,7 +76,6 @@ pub struct DdlConfig {
 /// A node's entry point for schema changes.
 pub struct Ddl {
     pub(crate) worker: Arc<Worker>,
-    followed: Mutex<Option<Arc<dyn FollowedTables>>>,
     pub(crate) undo_checks: crate::undo::UndoCheckCache,
     pub(crate) column_sizes: crate::view::retained_size::ColumnSizeCache,
 }
@@ -94,6 +87,8 @@ impl Ddl {
             changed: config.catalog.notifier(Topic::Jobs),
             preflight: PreflightRequests::new(config.backfill.clone(), config.tasks.clone()),
             host: Default::default(),
+            kinds: Default::default(),
+            followed: Default::default(),
             ended: Default::default(),
             to_reap: Default::default(),
             rows: JobStore::new(config.store.clone()),
@@ -117,7 +112,6 @@ impl Ddl {
         tokio::spawn(worker.preflight.clone().run_sweeper(worker.stop.clone()));
         Arc::new(Ddl {
             worker,
-            followed: Mutex::default(),
             undo_checks: Mutex::default(),
             column_sizes: Mutex::default(),
         })
@@ -159,6 +153,12 @@ impl Ddl {
         let _known = self.worker.host.set(host);
     }
 
+    /// Registers the kinds of job that other crates implement.
+    pub fn set_kinds(&self, kinds: Vec<Arc<dyn UntypedJobKind>>) {
+        // The kinds are registered once, at startup.
+        let _known = self.worker.kinds.set(kinds);
+    }
+
     /// Returns this node's backfill engine.
     pub fn backfill(&self) -> &Backfill {
         &self.worker.backfill
@@ -173,22 +173,16 @@ impl Ddl {
 
     /// Sets the tables that follow a replication source. Clients may change only their local indexes.
     pub fn set_followed(&self, tables: Option<Arc<dyn FollowedTables>>) {
-        *self.followed.lock() = tables;
-    }
-
-    /// Returns the origin with which a client's statement runs, or fails if it would change a followed object.
-    pub(crate) fn origin_of(&self, statement: &DdlStatement) -> Result<JobOrigin> {
-        let followed = self.followed.lock().clone();
-        followed.map_or(Ok(JobOrigin::Client), |tables| admit(&*tables, statement))
+        *self.worker.followed.lock() = tables;
     }
 
     /// Queues a schema change. The job then runs in the background, even if the caller goes away.
     pub fn submit(&self, mut request: JobRequest) -> BoxFuture<'_, Result<JobId>> {
         Box::pin(async move {
             if request.settings.origin.is_client() {
-                request.settings.origin = self.origin_of(&request.statement)?;
+                request.settings.origin = self.worker.origin_of(&request.statement)?;
             }
-            self.worker.submit_job(&request, None).await
+            self.worker.submit_job(&request, Submitter::Client).await
         })
     }
 
@@ -210,49 +204,7 @@ impl Ddl {
     /// `lock_wait_timeout` delay it. If `cancel` fires first, the job continues in the background and the
     /// error contains its id.
     pub fn wait<'a>(&'a self, id: JobId, cancel: &'a CancellationToken) -> BoxFuture<'a, Result<JobOutcome>> {
-        Box::pin(async move {
-            let mut changed = self.worker.changed.subscribe();
-            let mut attempts = None;
-            loop {
-                changed.mark_seen();
-                match self.ended_job(id).await {
-                    Ok(Some(job)) => return outcome(job),
-                    Ok(None) => attempts = None,
-                    // The job keeps running while the store is unavailable. Returning this transient error
-                    // would falsely tell the client that the job failed, so the wait is retried.
-                    Err(error) if error.class() == ErrorClass::Transient => {
-                        if attempts
-                            .get_or_insert_with(|| STORE_OUTAGE_RETRY.begin())
-                            .record_failure()
-                            .is_none()
-                        {
-                            return Err(DdlError::Detached { id });
-                        }
-                    }
-                    Err(error) => return Err(error),
-                }
-                tokio::select! {
-                    biased;
-                    _ = cancel.cancelled() => return Err(DdlError::Detached { id }),
-                    _ = self.worker.stop.cancelled() => return Err(DdlError::Detached { id }),
-                    _ = changed.notified() => {}
-                    _ = tokio::time::sleep(self.worker.poll) => {}
-                }
-            }
-        })
-    }
-
-    /// Returns the job once its outcome is certain.
-    async fn ended_job(&self, id: JobId) -> Result<Option<Job>> {
-        match self.worker.rows.job(id).await? {
-            Some(stored) => Ok(Some(stored.value).filter(|job| job.is_outcome_ready)),
-            // A job moves from the queue to the history atomically, so it cannot be missed between the two
-            // reads.
-            None => {
-                let ended = self.worker.rows.history(id).await?;
-                ended.ok_or(DdlError::JobNotFound { id }).map(Some)
-            }
-        }
+        Box::pin(self.worker.wait_for_outcome(id, cancel))
     }
 
     /// Waits for the jobs that are changing `table` now, and returns whether there were any. It does not wait for
@@ -334,16 +286,8 @@ impl Ddl {
             matches!(state, Cancelling | RollingBack | Cancelled | RollbackDone)
         };
         let finished_error = |id| DdlError::CancelFinished { id };
-        self.update_jobs(ids, finished_error, is_applied, |job| match job.state {
-            JobState::Cancelling | JobState::RollingBack => Err(DdlError::CannotCancel { id: job.id }),
-            _ if job.rollback() == Rollback::Impossible => Err(DdlError::CannotCancel { id: job.id }),
-            _ => {
-                job.is_outcome_ready &= !job.is_postponed();
-                job.state = JobState::Cancelling;
-                job.error = job.error.take().or_else(|| error.clone());
-                job.pause_reason.clear();
-                Ok(())
-            }
+        self.update_jobs(ids, finished_error, is_applied, |job| {
+            job.request_cancellation(error.clone())
         })
         .await
     }
@@ -589,16 +533,4 @@ impl Drop for Ddl {
 fn cannot_alter_finished(id: JobId) -> DdlError {
     let reason = ALREADY_FINISHED.into();
     DdlError::CannotAlter { id, reason }
-}
-
-fn outcome(job: Job) -> Result<JobOutcome> {
-    match job.error {
-        Some(error) if job.state != JobState::Synced => Err(error),
-        _ => Ok(JobOutcome {
-            job_id: job.id,
-            has_warnings: job.undoes().is_some() || job.statement.script().is_some(),
-            warnings: job.warnings,
-            schema_version: job.last_schema_version,
-        }),
-    }
 }

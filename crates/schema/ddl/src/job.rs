@@ -4,7 +4,6 @@
 mod cost;
 mod event;
 mod kind;
-mod pauses;
 mod plan;
 mod row_copy;
 mod rows;
@@ -18,6 +17,7 @@ pub(crate) use cost::BUILD_STEPS;
 pub use cost::BuildCost;
 pub(crate) use event::EVENT_PREFIX;
 pub use event::{EventKind, JobEvent};
+pub use ilmenite_job::JobState;
 pub use kind::JobType;
 pub use plan::{ChangeWorkKind, JobPlan};
 pub(crate) use plan::{Rollback, StageJump};
@@ -27,14 +27,15 @@ pub use stage::JobStage;
 use ilmenite_alter::schema::SubJob;
 use ilmenite_alter::{
     Conflict, DdlError, DdlStatement, ForcePolicy, InvolvedObject, JobId, JobOrigin, JobSettings, JobWarning,
+    RegisteredJob,
 };
 use ilmenite_catalog::{SchemaId, SchemaState, SchemaVersion, SessionId, TableId, TableInfo};
+use ilmenite_job::PauseHistory;
 use ilmenite_store::Timestamp;
 use ilmenite_task::RetryStatus;
 use serde::{Deserialize, Serialize};
 
 use crate::window::BuildWindow;
-use pauses::PauseHistory;
 use row_copy::RowCopy;
 
 pub use rows::DeleteRange;
@@ -44,89 +45,6 @@ pub(crate) use rows::{
 };
 pub(crate) use undo_record::UndoRecord;
 pub(crate) use unreadable::{JobList, JobRecord, UnreadableJob};
-
-/// The state of a job. The numbers and the transitions are TiDB's:
-///
-/// - Success: queueing → running → done → synced → history.
-/// - Error: running → rollingback → rollback done → history.
-/// - ADMIN CANCEL: → cancelling → rollingback or cancelled.
-/// - ADMIN PAUSE: → pausing → paused.
-/// - ADMIN RESUME: → queueing.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
-#[serde(try_from = "u8", into = "u8")]
-#[repr(u8)]
-pub enum JobState {
-    #[default]
-    None = 0,
-    Running = 1,
-    RollingBack = 2,
-    RollbackDone = 3,
-    Done = 4,
-    Cancelled = 5,
-    Synced = 6,
-    Cancelling = 7,
-    Queueing = 8,
-    Paused = 9,
-    Pausing = 10,
-}
-
-impl JobState {
-    const ALL: [JobState; 11] = [
-        JobState::None,
-        JobState::Running,
-        JobState::RollingBack,
-        JobState::RollbackDone,
-        JobState::Done,
-        JobState::Cancelled,
-        JobState::Synced,
-        JobState::Cancelling,
-        JobState::Queueing,
-        JobState::Paused,
-        JobState::Pausing,
-    ];
-
-    /// Returns the name that ADMIN SHOW DDL JOBS prints.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            JobState::None => "none",
-            JobState::Running => "running",
-            JobState::RollingBack => "rollingback",
-            JobState::RollbackDone => "rollback done",
-            JobState::Done => "done",
-            JobState::Cancelled => "cancelled",
-            JobState::Synced => "synced",
-            JobState::Cancelling => "cancelling",
-            JobState::Queueing => "queueing",
-            JobState::Paused => "paused",
-            JobState::Pausing => "pausing",
-        }
-    }
-
-    /// Returns whether the job only remains to be moved to the history.
-    pub fn is_finished(self) -> bool {
-        matches!(
-            self,
-            JobState::Done | JobState::RollbackDone | JobState::Cancelled | JobState::Synced
-        )
-    }
-}
-
-impl TryFrom<u8> for JobState {
-    type Error = String;
-
-    fn try_from(n: u8) -> Result<Self, String> {
-        JobState::ALL
-            .into_iter()
-            .find(|s| *s as u8 == n)
-            .ok_or_else(|| format!("unknown job state {n}"))
-    }
-}
-
-impl From<JobState> for u8 {
-    fn from(state: JobState) -> u8 {
-        state as u8
-    }
-}
 
 /// The settings and counters of a job's index build.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -346,7 +264,7 @@ pub struct Job {
     /// diagnosis.
     #[serde(default)]
     pub conflicts: Vec<Conflict>,
-    /// The script job that has submitted this job.
+    /// The script job or registered job that has submitted this job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<JobId>,
     /// The first of the rows that a script job's rollback or undo has left alone.
@@ -475,6 +393,25 @@ impl Job {
         }
     }
 
+    pub(crate) fn registered_mut(&mut self) -> ilmenite_alter::Result<&mut RegisteredJob> {
+        match &mut self.statement {
+            DdlStatement::Registered(job) => Ok(job),
+            _ => Err(DdlError::bug("expected a job of a registered kind")),
+        }
+    }
+
+    /// Returns the name of the job's type, without the suffix that ADMIN SHOW DDL JOBS adds for index builds.
+    pub(crate) fn type_name(&self) -> &str {
+        self.statement
+            .registered()
+            .map_or(self.kind.as_str(), |job| &job.kind)
+    }
+
+    /// Returns whether the job may have distributed tasks.
+    pub(crate) fn has_tasks(&self) -> bool {
+        self.is_reorg() || self.statement.registered().is_some()
+    }
+
     /// Returns whether the job scans or writes a table's rows. Such jobs run distributed tasks and have a
     /// separate concurrency limit.
     pub fn is_reorg(&self) -> bool {
@@ -547,8 +484,11 @@ impl Job {
     }
 
     /// Returns the keys that identify the tasks of the build's current attempt, in execution order.
-    pub(crate) fn task_keys(&self) -> [String; 4] {
-        [
+    pub(crate) fn task_keys(&self) -> Vec<String> {
+        if let Some(job) = self.statement.registered() {
+            return vec![job.task_key.clone()];
+        }
+        vec![
             self.number_key(),
             self.validate_key(),
             self.backfill_key(),
@@ -580,6 +520,19 @@ impl Job {
         !self.loose_foreign_keys
             && self.row_copy.abandoned.is_empty()
             && self.subjobs.iter().any(|s| s.added_foreign_key().is_some())
+    }
+
+    /// Asks the driver to roll the job back. The job then ends with `error`, or as cancelled.
+    pub(crate) fn request_cancellation(&mut self, error: Option<DdlError>) -> ilmenite_alter::Result<()> {
+        let is_stopping = matches!(self.state, JobState::Cancelling | JobState::RollingBack);
+        if is_stopping || self.rollback() == Rollback::Impossible {
+            return Err(DdlError::CannotCancel { id: self.id });
+        }
+        self.is_outcome_ready &= !self.is_postponed();
+        self.state = JobState::Cancelling;
+        self.error = self.error.take().or(error);
+        self.pause_reason.clear();
+        Ok(())
     }
 
     /// Resumes a paused job by queueing it again.

@@ -237,6 +237,46 @@ fn limit_seconds(job: &Job, reading: Option<&StepProgress>) -> f64 {
 }
 
 impl JobProgress {
+    /// Returns the progress of a job that has no estimate. It has an ETA only if each percent takes about equally long.
+    pub(crate) fn at_average_speed(
+        job: &Job,
+        phase: &'static str,
+        (percent, is_even): (f64, bool),
+        rows: u64,
+        now: Timestamp,
+    ) -> JobProgress {
+        let seconds = job
+            .pauses
+            .worked_seconds(job.real_start_ts.millis()..now.millis());
+        let has_eta = is_even && job.state == JobState::Running && percent > 0.0;
+        JobProgress {
+            phase,
+            percent,
+            rows,
+            rows_handled: rows,
+            rows_per_second: rows as f64 / seconds.max(1.0),
+            bytes: 0,
+            object_requests: 0,
+            eta_seconds: has_eta.then(|| seconds * (100.0 - percent) / percent),
+            subtasks: 0,
+            subtasks_done: 0,
+        }
+    }
+
+    /// Returns the progress of a job whose work is one task.
+    pub(crate) fn from_task(job: &Job, task: &TaskStatus, now: Timestamp) -> JobProgress {
+        let steps = || task.steps.iter();
+        let phase = task.step_name().unwrap_or("planning");
+        let rows = steps().map(|step| step.progress.rows).sum();
+        JobProgress {
+            bytes: steps().map(|step| step.progress.bytes).sum(),
+            object_requests: steps().map(|step| step.progress.object_requests).sum(),
+            subtasks: steps().map(|step| step.subtasks).sum(),
+            subtasks_done: steps().map(|step| step.succeeded).sum(),
+            ..JobProgress::at_average_speed(job, phase, (100.0 * task.fraction(), false), rows, now)
+        }
+    }
+
     /// Computes the progress from the job's tasks, given in execution order. Returns `None` if there are no
     /// tasks.
     ///

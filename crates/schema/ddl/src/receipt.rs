@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::ddl::Ddl;
 use crate::job::{Job, JobState};
 use crate::skipped::SkippedObject;
+use crate::worker::Submitter;
 
 const RECEIPT_PREFIX: &str = "i/ddl/receipt/";
 /// The number of finished jobs whose receipts are retained. Only the statements of one source transaction can
@@ -125,7 +126,7 @@ impl Ddl {
         request: &'a JobRequest,
         ticket: &'a JobTicket<'a>,
     ) -> BoxFuture<'a, Result<JobId>> {
-        Box::pin(self.worker.submit_job(request, Some(ticket)))
+        Box::pin(self.worker.submit_job(request, Submitter::Replica(ticket)))
     }
 
     /// Returns the receipt of the statement with this id.

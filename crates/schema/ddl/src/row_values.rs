@@ -22,7 +22,7 @@ const ERASED: &str = "The message has been erased, because it may quote the valu
 impl Job {
     /// Returns the job's error without the values that it may quote.
     fn error_without_values(&self) -> Option<DdlError> {
-        let reads_rows = self.is_reorg() || self.statement.script().is_some() || !self.conflicts.is_empty();
+        let reads_rows = self.has_tasks() || self.statement.script().is_some() || !self.conflicts.is_empty();
         let error = self.error.clone()?;
         let may_quote = match error {
             DdlError::JobCancelled | DdlError::LockWaitTimeout => false,

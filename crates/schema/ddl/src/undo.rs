@@ -141,6 +141,9 @@ impl Job {
             },
             (None, JobState::Synced) if self.only_erases() => "erased data cannot be restored".into(),
             (None, JobState::Synced) if self.statement.expires_rows() => "expired rows are not kept".into(),
+            (None, JobState::Synced) if self.statement.registered().is_some() => {
+                format!("a '{}' job is not reversible", self.type_name())
+            }
             (None, JobState::Synced) if self.kind == JobType::DropSchema => {
                 "use FLASHBACK DATABASE to recover the dropped database".into()
             }
@@ -230,7 +233,7 @@ impl Ddl {
     pub(crate) async fn check_undo(&self, job: &Job, now: Timestamp) -> Result<Vec<String>> {
         let (view, target) = (self.worker.catalog.view(), UndoTarget::new(job.id));
         let statement = job.plan_undo(&view, &target, now)?.statement;
-        let origin = self.origin_of(&statement)?;
+        let origin = self.worker.origin_of(&statement)?;
         let schema = CheckedSchema::new(&view, &statement);
         if let Some((checked, result)) = self.undo_checks.lock().get(&job.id)
             && *checked == schema

@@ -55,6 +55,8 @@ pub struct JobRow {
     pub query: String,
     /// Whether the job loads rows from files, a query or a backup.
     pub loads_rows: bool,
+    /// For a job of a registered kind, the account that has submitted it. Such a job belongs to no table.
+    pub account: Option<String>,
     /// The progress of a running build.
     pub progress: Option<JobProgress>,
     /// The factor that limits the speed of a running build.
@@ -71,7 +73,7 @@ pub struct JobRow {
     pub actual_cost: Option<BuildCost>,
     pub verified: Vec<VerifiedIndex>,
     pub undone_by: Option<JobId>,
-    /// The job of the migration file, or of its undo, that has submitted this job.
+    /// The job that has submitted this job, such as that of a migration file or a restore.
     pub parent: Option<JobId>,
     /// The follow-up action that is currently available for the job: `complete`, `undo` or `recover`.
     pub available_action: Option<&'static str>,
@@ -264,7 +266,7 @@ impl Ddl {
             let mut rows = Vec::new();
             for stored in self.worker.rows.jobs().await? {
                 let job = stored.value;
-                if !job.is_reorg() {
+                if !job.has_tasks() {
                     continue;
                 }
                 for status in self.tasks_of(&job).await? {
@@ -297,8 +299,11 @@ impl Ddl {
         tasks: &[TaskStatus],
         now: Timestamp,
     ) -> Result<Option<JobProgress>> {
-        if tasks.is_empty() {
+        let Some(task) = tasks.first() else {
             return Ok(None);
+        };
+        if job.statement.registered().is_some() {
+            return Ok(Some(JobProgress::from_task(job, task, now)));
         }
         let stored = self.samples_of(job.id).await?.unwrap_or_default();
         let earlier: Vec<(u64, f64)> = stored.samples.iter().map(|s| (s.end_ms, s.percent)).collect();
@@ -312,7 +317,7 @@ impl Ddl {
         wait: QueueWait,
         rows: &mut Vec<JobRow>,
     ) -> Result<()> {
-        let live = !job.state.is_finished() && job.is_reorg();
+        let live = !job.state.is_finished() && job.has_tasks();
         let tasks = if live {
             self.tasks_of(job).await?
         } else {
@@ -340,7 +345,7 @@ impl Ddl {
         );
         comments.note(read_only_comment(job, &self.worker.catalog.view()));
         let bottleneck = match (&progress, job.state) {
-            (Some(_), JobState::Running) => {
+            (Some(_), JobState::Running) if job.statement.registered().is_none() => {
                 let task_bottleneck = tasks.iter().find_map(|task| task.bottleneck);
                 match self.worker.throttler.reason().await {
                     // If the build is throttled, throttling is reported as its bottleneck. Any bottleneck
@@ -382,6 +387,7 @@ impl Ddl {
             query: job.query.clone(),
             loads_rows: job.statement.imports()
                 || matches!(job.statement, ilmenite_alter::DdlStatement::AdoptTables(_)),
+            account: job.statement.registered().map(|job| job.account.clone()),
             progress,
             bottleneck,
             error: job.error.as_ref().map(|e| e.to_string()),
@@ -563,6 +569,7 @@ fn read_only_comment(job: &Job, view: &SchemaView) -> Option<String> {
 
 fn job_type(job: &Job, kind: JobType) -> String {
     let how = match kind {
+        JobType::Registered => return job.type_name().to_owned(),
         JobType::AddIndex | JobType::AddPrimaryKey if job.reorg.use_cloud_storage => " /* ingest cloud */",
         JobType::AddIndex | JobType::AddPrimaryKey => " /* ingest */",
         _ => "",

@@ -34,6 +34,7 @@ mod partitions;
 mod postpone;
 mod program_recovery;
 mod programs;
+mod registered;
 mod retention;
 mod returning_keys;
 mod row_keys;
@@ -52,15 +53,17 @@ mod undo_retry;
 mod validate;
 mod vector_models;
 mod version_wait;
+mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use ilmenite_alter::{DdlError, ForcePolicy, JobId, Result};
+use ilmenite_alter::{DdlError, DdlStatement, ForcePolicy, JobId, JobOrigin, Result};
 use ilmenite_base::{Notifier, RetryPolicy, Subscription};
 use ilmenite_catalog::{Catalog, OwnerService, OwnerTerm, ServiceResult, TableId, Topic};
+use ilmenite_job::UntypedJobKind;
 use ilmenite_store::rows::StoredMetadataRow;
 use ilmenite_store::{StoreRef, Timestamp};
 use ilmenite_task::Tasks;
@@ -69,8 +72,10 @@ use tokio::sync::SetOnce;
 use tokio_util::sync::CancellationToken;
 
 use crate::estimate::Estimator;
+use crate::followed::{FollowedTables, admit};
 use crate::host::JobHost;
 use crate::job::{Job, JobList, JobStage, JobState, JobStore};
+pub(crate) use submit::Submitter;
 
 /// A node's DDL worker, with the state that it shares with the public API.
 pub(crate) struct Worker {
@@ -82,6 +87,9 @@ pub(crate) struct Worker {
     pub throttler: Arc<crate::throttle::BuildThrottler>,
     /// The node's SQL layer, which starts after the worker.
     pub host: SetOnce<Arc<dyn JobHost>>,
+    /// The kinds of job that the SQL layer has registered.
+    pub kinds: SetOnce<Vec<Arc<dyn UntypedJobKind>>>,
+    pub followed: Mutex<Option<Arc<dyn FollowedTables>>>,
     pub rows: JobStore,
     pub retry: RetryPolicy,
     pub poll: Duration,
@@ -184,6 +192,12 @@ impl Worker {
             throttler: &self.throttler,
             rows: &self.rows,
         }
+    }
+
+    /// Returns the origin with which a client's statement runs, or fails if it would change a followed object.
+    pub(crate) fn origin_of(&self, statement: &DdlStatement) -> Result<JobOrigin> {
+        let followed = self.followed.lock().clone();
+        followed.map_or(Ok(JobOrigin::Client), |tables| admit(&*tables, statement))
     }
 
     pub(crate) fn notify(&self) {
@@ -318,6 +332,8 @@ impl Worker {
     fn pause_has_expired(&self, job: &Job, now: Timestamp) -> bool {
         let is_long = job.paused_ts.0 != 0 && job.paused_ts.plus(self.pause_hold) < now;
         match job.snapshot {
+            // Its task may hold a snapshot.
+            _ if job.statement.registered().is_some() => is_long,
             // The snapshot is already released. An import may still have invisible rows ingested at that
             // timestamp, which must be discarded.
             Timestamp::ZERO => job.pending_ts().is_some(),

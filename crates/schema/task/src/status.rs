@@ -65,6 +65,17 @@ impl TaskStatus {
         })
     }
 
+    /// Returns the share of the subtasks that is complete, from 0 to 1.
+    pub fn fraction(&self) -> f64 {
+        if self.task.state == TaskState::Succeed {
+            return 1.0;
+        }
+        let planned: u32 = self.steps.iter().map(|step| step.subtasks).sum();
+        let done: f64 = self.steps.iter().map(|step| step.done).sum();
+        // One more subtask accounts for a step that has not been planned yet.
+        done / f64::from(planned + 1)
+    }
+
     /// Returns the name of the current step.
     pub fn step_name(&self) -> Option<&'static str> {
         self.task

@@ -96,7 +96,7 @@ pub(crate) async fn run(
             Ok(StatementOutcome::default())
         }
         Admin::AlterJobSource { id, uri } => {
-            crate::storage::renew_source_credentials(ctx, *id, uri).await?;
+            ilmenite_transfer::renew_source_credentials(ctx, *id, uri).await?;
             Ok(StatementOutcome::default())
         }
         Admin::CheckTables(tables) => {

@@ -19,6 +19,7 @@ use ilmenite_session::summary::{Execution, Totals};
 use ilmenite_session::txn::Characteristics;
 use ilmenite_session::{Counter, SEMI_SYNC_ENABLED, SessionContext, slow_log};
 use ilmenite_source::semi_sync::wait_for_replica;
+use ilmenite_transfer::{run_backup_logs, run_backup_or_restore, run_export};
 use ilmenite_types::Datum;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -28,8 +29,8 @@ use crate::session::Session;
 use crate::statement::{binding, bulk_copy, explain, load, recommend};
 use crate::statement_type::StatementType;
 use crate::{
-    accounts, admin, analyze, backup, export, import, lock_tables, script_job, server_control, set,
-    statement_counters, statement_log,
+    accounts, admin, analyze, import, lock_tables, script_job, server_control, set, statement_counters,
+    statement_log,
 };
 
 /// A statement to execute with its parameters: either a parsed statement, or a prepared query with its cached
@@ -429,10 +430,10 @@ impl Session {
             }
             Statement::Backup(statement) => {
                 ctx.txn.commit().await?;
-                backup::run(ctx, statement, sink).boxed().await
+                run_backup_or_restore(ctx, statement, sink).boxed().await
             }
-            Statement::BackupLogs(statement) => backup::logs::run(ctx, statement, sink).boxed().await,
-            Statement::Export(export) => export::run(ctx, export, sink).boxed().await,
+            Statement::BackupLogs(statement) => run_backup_logs(ctx, statement, sink).boxed().await,
+            Statement::Export(export) => run_export(ctx, export, sink).boxed().await,
             Statement::Show(show) => show::run(ctx, show, sink).await,
             Statement::Admin(it) => Box::pin(admin::run(ctx, it, Arc::new(InternalSessions), sink)).await,
             Statement::Set(items) => Box::pin(set::run_set(ctx, items, params)).await,

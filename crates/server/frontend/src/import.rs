@@ -29,11 +29,12 @@ use ilmenite_parser::sql::{Expr, walk_expressions};
 use ilmenite_parser::{ImportInto, ImportSource, LoadData, LoadTarget, OnDuplicate};
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
+use ilmenite_session::jobs::{job_settings, runs_async, wait_for_end};
 use ilmenite_session::scratch::StatementTempDir;
 use ilmenite_vars::Scope;
 
 use crate::admin::setting;
-use crate::schema_change::{PreviewRow, in_the_way, job_settings, wait_for_end};
+use crate::schema_change::{PreviewRow, in_the_way};
 use crate::server_files::check_file;
 use crate::statement::load::plan_for_import;
 
@@ -73,7 +74,9 @@ pub(crate) async fn import_into(
     ctx.txn.commit().await?;
     let (load, job, scratch) = open_source(ctx, import, sink).await?;
     let id = submit(ctx, import, load, job, job_settings(ctx)?).await?;
-    if !import.detached {
+    // Staged files last only as long as the statement.
+    let is_detached = import.detached || (scratch.is_none() && runs_async(ctx)?);
+    if !is_detached {
         wait_for_end(ctx, id, scratch.is_some()).await?;
     }
     if matches!(import.source, ImportSource::Client) {

@@ -17,8 +17,8 @@
 //! - `regions` splits new tables into regions.
 //! - `server_control` implements FLUSH and SHUTDOWN.
 //! - `admin` and `analyze` implement ADMIN, table maintenance and the statistics statements.
-//! - `backup`, `export` and `import` implement BACKUP, RESTORE, EXPORT and IMPORT INTO. `server_files` and
-//!   `storage` restrict the files and object stores that they may access.
+//! - `import` implements IMPORT INTO, and `server_files` restricts the files that it may read. BACKUP, RESTORE and
+//!   EXPORT run in `ilmenite_transfer`.
 //! - `replication` implements the statements of the binary log, the replica and migrations.
 //! - `event_scheduler` runs the events that are due, and `row_expiry` submits the jobs that delete expired rows.
 //! - `system_dump` skips the system tables in a dump of a whole server.
@@ -33,11 +33,9 @@
 mod accounts;
 mod admin;
 mod analyze;
-mod backup;
 mod ddl_keywords;
 mod dispatch;
 mod event_scheduler;
-mod export;
 mod import;
 mod lock_tables;
 mod prepared;
@@ -56,7 +54,6 @@ mod statement;
 mod statement_counters;
 mod statement_log;
 mod statement_type;
-mod storage;
 mod system_dump;
 mod template_plan_cache;
 mod temporary_tables;

@@ -16,10 +16,10 @@ use ilmenite_ddl::{Job, JobState};
 use ilmenite_error::Result;
 use ilmenite_script::{ExpiredRows, source_of};
 use ilmenite_session::NodeServices;
+use ilmenite_session::jobs::job_settings;
 use ilmenite_vars::parse_duration;
 use tokio::time::Instant;
 
-use crate::schema_change::job_settings;
 use crate::script_job::default_batch_rows;
 
 const POLL: Duration = Duration::from_millis(500);

@@ -13,12 +13,10 @@ mod preview;
 mod privileges;
 mod program_statements;
 mod programs;
-mod progress;
 mod replicated;
 mod run;
 mod view;
 
-pub(crate) use definer::check_definer;
 pub(crate) use dependents::broken_objects;
 pub(crate) use job_host::SqlHost;
 pub(crate) use preview::{
@@ -27,4 +25,4 @@ pub(crate) use preview::{
 pub(crate) use privileges::check_ddl_privileges;
 pub(crate) use programs::{nothing_to_drop, routine_kind};
 pub(crate) use replicated::SourceTranslator;
-pub(crate) use run::{job_settings, run, submit, submit_and_wait, table_with, translated, wait_for_end};
+pub(crate) use run::{run, submit, submit_and_wait, table_with, translated};

@@ -17,6 +17,7 @@ use ilmenite_session::statement::{evaluate, evaluate_variable};
 use ilmenite_session::txn::Characteristics;
 use ilmenite_session::{SEMI_SYNC_ENABLED, SessionContext, slow_log};
 use ilmenite_source::semi_sync;
+use ilmenite_transfer::{StorageAccess, open_storage};
 use ilmenite_types::{Charset, Collation, Datum};
 use ilmenite_vars::{
     DATABASE_CHARSET, DATABASE_COLLATION, SetValue, TypedVars, VARIABLES, VarDef, VariableEffect,
@@ -25,7 +26,6 @@ use ilmenite_vars::{
 
 use crate::lock_tables::set_read_only;
 use crate::replication::binary_log::accept_unlogged;
-use crate::storage::{StorageAccess, open_storage};
 
 /// A validated assignment, to be applied after the whole statement has been validated.
 enum PendingAssignment {

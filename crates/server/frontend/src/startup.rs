@@ -21,6 +21,7 @@ pub fn open(config: NodeServicesConfig) -> BoxFuture<'static, Result<Arc<NodeSer
         let services = NodeServices::open(config, &SystemTables).await?;
         gtids::install(&services);
         SqlHost::install(&services);
+        ilmenite_transfer::register_job_kinds(&services);
         services.programs.get_or_init(|| Arc::new(ProgramRunner));
         if role == NodeRole::Sql {
             ilmenite_replica::start(&services, Arc::new(SourceTranslator)).await?;

@@ -19,7 +19,7 @@ use ilmenite_testkit::data_directory;
 use ilmenite_types::Datum;
 
 use crate::replication::internal_session::InternalSessions;
-use crate::{Session, admin, analyze, backup, import, lock_tables};
+use crate::{Session, admin, analyze, import, lock_tables};
 
 pub(crate) struct Node {
     pub engine: Arc<NodeServices>,
@@ -215,8 +215,10 @@ pub(crate) async fn run_with_file(ctx: &mut SessionContext, text: &str, file: By
             partitions,
         } => admin::maintain(ctx, kind, tables, partitions, &mut captured).await?,
         Statement::Statistics { change, tables } => analyze::change_statistics(ctx, *change, tables).await?,
-        Statement::Backup(statement) => backup::run(ctx, statement, &mut captured).await?,
-        Statement::Export(export) => crate::export::run(ctx, export, &mut captured).await?,
+        Statement::Backup(statement) => {
+            ilmenite_transfer::run_backup_or_restore(ctx, statement, &mut captured).await?
+        }
+        Statement::Export(export) => ilmenite_transfer::run_export(ctx, export, &mut captured).await?,
         Statement::Show(show) => show::run(ctx, show, &mut captured).await?,
         Statement::Account(statement) => {
             ctx.check_writable()?;

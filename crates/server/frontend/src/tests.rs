@@ -1,6 +1,7 @@
 //! Tests that run SQL statements against a real node, and the helpers that these tests share.
 
 mod alter;
+mod background_jobs;
 mod backup;
 mod backup_submission;
 mod backup_subtasks;

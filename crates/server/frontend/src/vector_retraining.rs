@@ -10,11 +10,10 @@ use ilmenite_catalog::{
     IndexId, IndexInfo, OwnerTerm, PeriodicService, SchemaState, ServiceResult, TableId, TableInfo,
 };
 use ilmenite_error::Result;
+use ilmenite_session::jobs::job_settings;
 use ilmenite_session::{NodeServices, SessionContext};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-
-use crate::schema_change::job_settings;
 
 const POLL: Duration = Duration::from_secs(2);
 /// The multiple of a check's duration that passes before the next check, which bounds their share of the CPU.

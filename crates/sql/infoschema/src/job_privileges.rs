@@ -95,6 +95,12 @@ pub fn check_statement_privileges(ctx: &SessionContext, statement: &DdlStatement
             ScriptSubject::Backfill { .. } => on_subject(&[Privilege::Update]),
             ScriptSubject::File(_) | ScriptSubject::Expiry { .. } => on_subject(&[Alter]),
         },
+        S::Registered(job) if job.account == ctx.users.account => match &*job.kind {
+            "backup" => ctx.check(Privilege::BackupAdmin, "", ""),
+            "restore" => ctx.check(Privilege::RestoreAdmin, "", ""),
+            "export" => ctx.check(Privilege::File, "", ""),
+            _ => check_super(ctx),
+        },
         S::RecoverTable {
             table: Some(table),
             to,

@@ -34,6 +34,9 @@ pub(crate) fn is_of_earlier_database(ctx: &SessionContext, job: JobId, database:
 }
 
 pub(crate) fn sees_job(ctx: &SessionContext, job: &JobRow) -> bool {
+    if let Some(account) = &job.account {
+        return *account == ctx.users.account || has_super(ctx);
+    }
     sees_object(ctx, &job.db_name, &job.table_name)
         && (ctx.is_administrator() || !is_of_earlier_database(ctx, job.job_id, &job.db_name, job.schema_id))
 }
@@ -79,7 +82,7 @@ pub(crate) fn redact(ctx: &SessionContext, job: &mut JobRow, blockers: &[Blocker
     if !sees_definition(ctx, job) {
         job.query.clear();
     }
-    let sees_values = sees_values(ctx, &job.db_name, &job.table_name);
+    let sees_values = job.account.is_some() || sees_values(ctx, &job.db_name, &job.table_name);
     // The comments were built from another reading of the blockers, so they may name any user's statement.
     if !sees_values || (ctx.only_of().is_some() && job.names_blockers) {
         job.comments = std::mem::take(&mut job.public_comments);
@@ -132,7 +135,11 @@ pub async fn visible_job_outcome(ctx: &SessionContext, id: JobId) -> Result<()> 
     };
     if !has_super(ctx) {
         let job = ddl.job_details(id).await?;
-        if !job.is_some_and(|job| sees_values(ctx, &job.schema_name, &job.table_name)) {
+        let is_readable = |job: ilmenite_ddl::Job| match job.statement.registered() {
+            Some(registered) => registered.account == ctx.users.account,
+            None => sees_values(ctx, &job.schema_name, &job.table_name),
+        };
+        if !job.is_some_and(is_readable) {
             error.message = HIDDEN_ERROR.into();
         }
     }

@@ -21,7 +21,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use ilmenite_alter::JobSettings;
 use ilmenite_boxed_async::boxed_async;
 use ilmenite_ddl::{OpenBranches, ScriptState, ScriptTask};
 use ilmenite_error::{Error, Result, WarningLevel, code};
@@ -62,9 +61,6 @@ pub trait JobSession: DerefMut<Target = SessionContext> + Send + Sync {
 
     /// Returns the name and the text of each statement that PREPARE has defined.
     fn prepared_texts(&self) -> Vec<(String, String)>;
-
-    /// Returns the settings of the jobs that the session would submit now.
-    fn job_settings(&self) -> Result<JobSettings>;
 
     async fn close(&mut self);
 }

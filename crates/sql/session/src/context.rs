@@ -164,6 +164,15 @@ impl SessionContext {
         SessionContext::new(engine.clone(), id, "root".into(), "localhost".into(), privileges)
     }
 
+    /// Checks that the session may create an object that runs with the privileges of `definer`. Any account other
+    /// than the session's own requires SUPER.
+    pub fn check_definer(&self, definer: &ilmenite_catalog::Definer) -> Result<()> {
+        match self.privileges.is_definer(definer) || self.privileges.grants.has(Privilege::Super, "", "") {
+            true => Ok(()),
+            false => Err(Error::specific_access_denied("SUPER")),
+        }
+    }
+
     /// Replaces the session's privileges.
     pub fn act_as(&mut self, privileges: UserPrivileges) {
         self.users = names(&self.user, &self.host, &privileges);

@@ -12,6 +12,7 @@
 //! - [`txn`]: the transaction. [`statement`] plans and runs queries and DML in it.
 //! - [`table_locks`], [`temporary_tables`] and `sequences`: the session's table locks, private tables and
 //!   sequence values.
+//! - [`jobs`]: the settings of the jobs that the session submits, and the wait for them.
 //! - [`simulation`] plans statements against a schema that exists only in a preview.
 //! - [`rowset`], [`scratch`] and [`backup_error`]: small result sets, temporary directories and error
 //!   conversion for the statements in higher crates.
@@ -55,6 +56,7 @@ mod followed;
 mod gc_retention;
 mod gtid_variables;
 mod import_services;
+pub mod jobs;
 pub mod journal;
 mod lock_visibility;
 mod login;

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
+use ilmenite_alter::JobId;
 use ilmenite_catalog::{Catalog, TableId, TableInfo, TableRef};
 use ilmenite_error::{Error, Result};
 use ilmenite_planner::same_name;
@@ -149,7 +150,9 @@ impl SessionContext {
     pub async fn add_own(&mut self, database: &str, name: &str, mut info: TableInfo) -> Result<TableRef> {
         check_own(&info)?;
         let catalog = &self.engine.catalog;
-        info.id = catalog.new_private_tables(&self.txn.session_id(), 1).await?;
+        info.id = catalog
+            .new_private_tables(&self.txn.session_id(), None, 1)
+            .await?;
         for index in &mut info.indexes {
             index.readable_since = 0;
             index.building_job = None;
@@ -193,10 +196,12 @@ impl SessionContext {
     }
 
     /// Reserves consecutive ids for tables that are filled first and added to the schema afterwards, as in
-    /// RESTORE. The tables are private to this session until then.
-    pub async fn claim_tables(&self, count: usize) -> Result<ClaimedTables> {
+    /// RESTORE. Until then, the tables are private to `job`, or else to this session.
+    pub async fn claim_tables(&self, count: usize, job: Option<JobId>) -> Result<ClaimedTables> {
         let catalog = &self.engine.catalog;
-        let first = catalog.new_private_tables(&self.txn.session_id(), count).await?;
+        let first = catalog
+            .new_private_tables(&self.txn.session_id(), job, count)
+            .await?;
         let ids = first..first + count as TableId;
         let in_use = ids
             .clone()
@@ -249,8 +254,8 @@ impl SessionContext {
     }
 }
 
-/// Removes private tables whose session has ended. Each node removes its own, and the DDL owner removes those
-/// of dead nodes.
+/// Removes private tables whose session or job has ended. Each node removes those of its sessions, and the DDL owner
+/// removes those of dead nodes and of jobs.
 ///
 /// Unless it was dropped, a table is removed only when two consecutive passes find it abandoned, because on the first
 /// pass it may still be in the process of being created.
@@ -262,10 +267,24 @@ pub async fn remove_abandoned(engine: &NodeServices) -> Result<()> {
     }
     let live = catalog.live_nodes().await?;
     let is_owner = catalog.owner_term().is_some();
+    let mut ended_jobs = BTreeSet::new();
+    for id in BTreeSet::from_iter(tables.iter().filter_map(|table| table.job).filter(|_| is_owner)) {
+        if engine
+            .ddl
+            .job_details(id)
+            .await?
+            .is_none_or(|job| job.state.is_finished())
+        {
+            ended_jobs.insert(id);
+        }
+    }
     let (mut gone, mut dropped) = (BTreeSet::new(), BTreeSet::new());
     {
         let mut in_use = engine.temp_tables.lock();
         let abandoned = tables.iter().filter(|table| {
+            if let Some(job) = table.job {
+                return ended_jobs.contains(&job);
+            }
             if table.session.node == catalog.node_id() {
                 return !in_use.used.contains(&table.id);
             }

@@ -38,10 +38,11 @@ pub const SAFE_DEFAULTS: ClusterVersion = ClusterVersion {
     number: 8,
     enables: "table expressions and type changes in a time zone other than UTC; LINEAR partitioning, and MySQL's placement of rows in \
               HASH and KEY partitions; validating the foreign keys of recovered and restored tables; erasing values from \
-              row keys; parallel backfills; TTL; backup format 6",
+              row keys; parallel backfills; TTL; BACKUP, RESTORE and EXPORT as jobs; backup format 6",
 };
 
 pub const ROW_EXPIRY: ClusterVersion = SAFE_DEFAULTS;
+pub const REGISTERED_JOBS: ClusterVersion = SAFE_DEFAULTS;
 
 /// All versions at which this program runs, in order and without gaps.
 pub const VERSIONS: &[ClusterVersion] = &[OLDEST, SHARDED_IDS, SAFE_DEFAULTS];

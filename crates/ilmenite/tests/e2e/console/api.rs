@@ -120,6 +120,7 @@ async fn api_supports_the_same_actions_as_the_console() {
     .await;
     for (act, indexes) in [("complete", 1), ("undo", 0)] {
         steer(id, act).await;
+        job::wait_for_all(&mut conn, 300).await;
         assert_eq!(rows(&mut conn, "SHOW INDEX FROM t").await.len(), indexes, "{act}");
     }
     post("/kill", json!({ "act": "connection", "connection": conn.id() })).await;
@@ -239,6 +240,7 @@ async fn hostile_requests_are_refused_and_change_nothing() {
     // The same body succeeds in a valid request, so the requests above were rejected for the intended
     // reasons.
     call(&server, "POST /jobs", drop).await;
+    job::wait_for_all(&mut conn, 300).await;
     assert_eq!(rows(&mut conn, "SHOW TABLES").await, [["open"]]);
 }
 

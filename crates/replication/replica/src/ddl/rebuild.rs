@@ -222,7 +222,7 @@ impl Follower<'_> {
             .id;
         let mut partition_ids = None;
         if let Some(partition) = &mut table.partition {
-            let claimed = ctx.claim_tables(partition.definitions.len()).await?;
+            let claimed = ctx.claim_tables(partition.definitions.len(), None).await?;
             for (definition, id) in partition.definitions.iter_mut().zip(claimed.ids.clone()) {
                 definition.id = id;
             }

@@ -4,6 +4,7 @@ use ilmenite_catalog::{LockMode, Name, ReadOnly};
 use serde::{Deserialize, Serialize};
 
 use super::program::ProgramChange;
+use super::registered::RegisteredJob;
 use super::script::{MigrationFile, Script, ScriptSubject};
 use super::{AlterAction, DdlStatement, PartitionChange, TableName};
 use crate::error::{DdlError, Result};
@@ -120,6 +121,13 @@ impl DdlStatement {
     pub fn script(&self) -> Option<&Script> {
         match self {
             DdlStatement::Script(script) => Some(script),
+            _ => None,
+        }
+    }
+
+    pub fn registered(&self) -> Option<&RegisteredJob> {
+        match self {
+            DdlStatement::Registered(job) => Some(job),
             _ => None,
         }
     }
@@ -284,10 +292,7 @@ impl DdlStatement {
                 for action in actions {
                     all.extend(action.new_name().map(table));
                     if let AlterAction::AddForeignKey(key) = action {
-                        all.push(InvolvedObject {
-                            schema: key.ref_schema.lower.clone(),
-                            table: Some(key.ref_table.lower.clone()),
-                        });
+                        all.push(in_schema(&key.ref_schema, &key.ref_table));
                     }
                 }
                 all
@@ -301,6 +306,7 @@ impl DdlStatement {
             },
             DdlStatement::LockTables { tables } => tables.iter().map(|(name, _)| table(name)).collect(),
             DdlStatement::UnlockTables { .. }
+            | DdlStatement::Registered(_)
             | DdlStatement::SetReadOnly {
                 read_only: ReadOnly::Off,
             } => Vec::new(),
@@ -400,6 +406,7 @@ impl DdlStatement {
                 tables.first().map(|(name, _)| names(name)).unwrap_or_default()
             }
             DdlStatement::LockAllTables
+            | DdlStatement::Registered(_)
             | DdlStatement::UnlockTables { .. }
             | DdlStatement::SetReadOnly { .. } => Default::default(),
         }

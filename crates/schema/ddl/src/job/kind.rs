@@ -97,6 +97,7 @@ job_types! {
     UndoFile = 215, "undo file";
     BatchInsert = 216, "batch insert";
     ExpireRows = 217, "expire rows";
+    Registered = 218, "registered kind";
 }
 
 impl From<JobType> for u8 {
@@ -140,6 +141,7 @@ impl JobType {
                 (ScriptSubject::File(_), true) => JobType::UndoFile,
                 (ScriptSubject::Expiry { .. }, _) => JobType::ExpireRows,
             },
+            DdlStatement::Registered(_) => JobType::Registered,
             DdlStatement::RecoverTable { .. } => JobType::RecoverTable,
             DdlStatement::RecoverDatabase { .. } => JobType::RecoverSchema,
             DdlStatement::AlterPartitions { change, .. } => match change {

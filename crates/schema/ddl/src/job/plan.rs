@@ -33,6 +33,7 @@ pub enum JobPlan {
     ExchangeCopy,
     Import,
     Script,
+    Registered,
 }
 
 /// The kind of work that a schema change requires.
@@ -221,6 +222,10 @@ impl JobPlan {
                 groups: &[BEGIN, (When::Always, &[Statements]), FINISH],
                 compatible_until: Begin,
                 irreversible: Statements,
+            },
+            JobPlan::Registered => StageList {
+                work: ChangeWorkKind::Schema,
+                ..JobPlan::Script.stages()
             },
             JobPlan::Import => StageList {
                 work: ChangeWorkKind::Rewrite,

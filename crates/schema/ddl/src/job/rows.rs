@@ -5,7 +5,7 @@
 //! | `i/ddl/job/<id>` | An active `Job`, as JSON |
 //! | `i/ddl/history/<id>` | A finished job |
 //! | `i/ddl/storage/<id>` | An active job's object storage URI, with credentials; never displayed |
-//! | `i/ddl/source/<id>` | The URI of an import's files, with credentials; never displayed |
+//! | `i/ddl/source/<id>` | The URI of an import's files, a script's text or a registered kind's state; never displayed |
 //! | `i/ddl/delete_range/<id>/<n>` | A key range to delete once the job is in the history |
 //! | `i/ddl/dropped/<table id>` | A dropped table that can be recovered |
 //! | `i/ddl/dropped_program/<id><program id>` | A routine or event of a database that can be recovered |

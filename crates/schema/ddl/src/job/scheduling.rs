@@ -11,8 +11,17 @@ use ilmenite_store::Timestamp;
 
 use super::{Job, JobStage, JobState};
 
-/// The maximum number of working jobs that scan or write rows, and also of those that change only metadata.
+/// The maximum number of working jobs in each `SlotClass`.
 pub(crate) const SLOTS: usize = 10;
+
+/// A group of jobs that share `SLOTS`. Files and registered kinds have their own, because they wait for other jobs.
+#[derive(PartialEq, Eq)]
+enum SlotClass<'a> {
+    Metadata,
+    Rows,
+    File,
+    Registered(&'a str),
+}
 
 impl Job {
     /// Returns whether the job must wait for one of the `working` jobs to end. Jobs that unlock tables, pause,
@@ -23,9 +32,17 @@ impl Job {
                 self.state,
                 JobState::Cancelling | JobState::Pausing | JobState::RollingBack
             );
-        // Files have slots of their own, because they wait for other jobs.
-        let class = |job: &Job| job.statement.file().is_none().then(|| job.is_reorg());
-        !is_exempt && working.filter(|other| class(other) == class(self)).count() >= SLOTS
+        let competes = |other: &&Job| other.slot_class() == self.slot_class();
+        !is_exempt && working.filter(competes).count() >= SLOTS
+    }
+
+    fn slot_class(&self) -> SlotClass<'_> {
+        match self.statement.registered() {
+            Some(job) => SlotClass::Registered(&job.kind),
+            None if self.statement.file().is_some() => SlotClass::File,
+            None if self.is_reorg() => SlotClass::Rows,
+            None => SlotClass::Metadata,
+        }
     }
 
     /// Adds the tables related by foreign keys to `involving`. The job may change them together with the
@@ -77,6 +94,8 @@ impl Job {
     pub(crate) fn forbidden_by(&self, read_only: ReadOnly) -> Option<&'static str> {
         match read_only {
             _ if self.statement.changes_only_locks() || self.origin.is_replicated() => None,
+            // Such a job changes the database only through the schema change that it submits.
+            _ if self.statement.registered().is_some() => None,
             ReadOnly::Off => None,
             ReadOnly::Users if self.by_administrator => None,
             ReadOnly::Users => Some("read-only"),
@@ -129,7 +148,10 @@ impl Job {
 
     /// Returns the sessions whose table locks keep this job in the queue.
     pub(crate) fn lock_blockers(&self, view: &SchemaView) -> Vec<Blocker> {
-        if self.state != JobState::Queueing || self.statement.unlocks() {
+        if self.state != JobState::Queueing
+            || self.statement.unlocks()
+            || self.statement.registered().is_some()
+        {
             return Vec::new();
         }
         let mut lock_blockers = Vec::new();

@@ -46,7 +46,7 @@ pub enum JobStage {
     Numbered,
     /// Adds the delete-only destination of a copy with another key or encoding.
     PrepareCopy,
-    /// A script job runs its statements, or reverts those of another job.
+    /// A script job runs its statements, or reverts those of another job. A registered kind runs its steps.
     Statements,
     /// Turns to the other table of an exchange.
     OtherTable,

@@ -6,7 +6,7 @@ use ilmenite_store::Timestamp;
 use super::ConflictRow;
 use super::comments::{CommentKind, Comments};
 use crate::ddl::Ddl;
-use crate::job::{Job, JobStage, JobState};
+use crate::job::{Job, JobStage};
 use crate::progress::JobProgress;
 use crate::script::{JobStep, Journal, head_with_branches, journal_heads, journal_steps};
 
@@ -72,25 +72,9 @@ impl Ddl {
             }
             false => ("statements", state.percent, state.position),
         };
-        let paused_ms: u64 = job.pauses.intervals().iter().map(|ms| ms.end - ms.start).sum();
-        let seconds = now
-            .millis()
-            .saturating_sub(job.real_start_ts.millis() + paused_ms) as f64
-            / 1000.0;
         // The statements of a file can take very different times.
-        let is_even = job.statement.file().is_none() && job.state == JobState::Running && percent > 0.0;
-        let progress = JobProgress {
-            phase,
-            percent,
-            rows: state.rows,
-            rows_handled: state.rows,
-            rows_per_second: state.rows as f64 / seconds.max(1.0),
-            bytes: 0,
-            object_requests: 0,
-            eta_seconds: is_even.then(|| seconds * (100.0 - percent) / percent),
-            subtasks: 0,
-            subtasks_done: 0,
-        };
+        let is_even = job.statement.file().is_none();
+        let progress = JobProgress::at_average_speed(job, phase, (percent, is_even), state.rows, now);
         Ok(Some((progress, position)))
     }
 }
@@ -99,7 +83,8 @@ pub(super) fn describe_script(job: &Job, position: Option<String>, comments: &mu
     comments.note(position.filter(|position| !position.is_empty()));
     comments.note(job.parent.map(|parent| format!("step of job {parent}")));
     // No client may be waiting for these jobs, so their warnings would otherwise be lost.
-    for warning in job.warnings.iter().filter(|_| job.statement.script().is_some()) {
+    let shows_warnings = job.statement.script().is_some() || job.statement.registered().is_some();
+    for warning in job.warnings.iter().filter(|_| shows_warnings) {
         comments.add(
             CommentKind::Error,
             format!("warning {}: {}", warning.code, warning.message),

@@ -220,7 +220,7 @@ impl Worker {
         term: &OwnerTerm,
         interrupt: &CancellationToken,
     ) -> StepResult<()> {
-        if !job.is_reorg() {
+        if !job.has_tasks() {
             return Ok(());
         }
         for status in self.job_tasks(job).await? {

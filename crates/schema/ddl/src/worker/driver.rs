@@ -9,6 +9,7 @@ use ilmenite_catalog::OwnerTerm;
 use ilmenite_store::rows::{StoredMetadataRow, encode};
 use ilmenite_store::{Check, Timestamp, Transaction, TxnMode};
 use ilmenite_task::TaskError;
+use tokio::sync::SetOnce;
 use tokio_util::sync::CancellationToken;
 
 use super::failure::StepFailures;
@@ -128,6 +129,9 @@ impl Worker {
         let resumes = job.state == JobState::Queueing && job.stage != JobStage::Begin;
         if resumes {
             next.state = JobState::Running;
+            if next.real_start_ts.0 == 0 {
+                next.real_start_ts = self.store.timestamp().await?;
+            }
         }
         let has_window = !resumes && !job.reorg.window.is_empty();
         if resumes || (has_window && next.pause_outside_window(self.store.timestamp().await?)) {
@@ -163,6 +167,10 @@ impl Worker {
             JobStage::Verify => self.watch_finish(stored, &mut next, term, interrupt).await?,
             JobStage::Statements | JobStage::RollingBack if job.statement.script().is_some() => {
                 Box::pin(self.run_script(stored, &mut next, (term, live), interrupt)).await?
+            }
+            JobStage::Statements | JobStage::RollingBack if job.statement.registered().is_some() => {
+                Box::pin(self.run_registered(stored, next, term, interrupt)).await?;
+                return Ok(DriverControl::Next);
             }
             JobStage::Postponed => return Ok(DriverControl::End),
             JobStage::Finish => {
@@ -257,11 +265,7 @@ impl Worker {
     }
 
     pub(super) async fn host(&self) -> StepResult<&Arc<dyn JobHost>> {
-        let host = tokio::time::timeout(HOST_TIMEOUT, self.host.wait()).await;
-        Ok(host.map_err(|_| DdlError::Internal {
-            class: ErrorClass::Transient,
-            message: "the node's SQL layer has not started".into(),
-        })?)
+        from_sql_layer(&self.host).await
     }
 
     /// Moves the job to the history, and removes its tasks, garbage collection holds and auxiliary rows.
@@ -297,7 +301,7 @@ impl Worker {
         if job.statement.may_build() {
             txn.delete(storage_key(job.id), Check::None)?;
         }
-        if job.statement.imports() {
+        if job.statement.imports() || job.statement.registered().is_some() {
             txn.delete(source_key(job.id), Check::None)?;
         }
         if job.statement.script().is_some() {
@@ -316,7 +320,7 @@ impl Worker {
         self.record_build_history(&job).await;
         tracing::info!(
             job = job.id,
-            kind = job.kind.as_str(),
+            kind = job.type_name(),
             state = job.state.as_str(),
             error = job.error.as_ref().map(|error| error.class().loggable(error)),
             "DDL job finished"
@@ -356,12 +360,23 @@ impl Worker {
 
     /// Releases the snapshot of a build that has been paused too long. The build restarts when it is resumed.
     /// Entries that were already ingested are harmless, because the next snapshot is newer than all of them.
+    /// A job of a registered kind is cancelled instead.
     async fn release_snapshot(&self, stored: &StoredMetadataRow<Job>, term: &OwnerTerm) -> StepResult<()> {
         let job = &stored.value;
         if !self.pause_has_expired(job, self.store.timestamp().await?) {
             return Ok(());
         }
         let mut next = job.clone();
+        if job.statement.registered().is_some() {
+            let hours = self.pause_hold.as_secs() / 3600;
+            let message =
+                format!("the job was cancelled, because it had been paused for {hours} h; run it again");
+            next.request_cancellation(Some(DdlError::permanent(message)))?;
+            return self
+                .write(stored, next, term, StepAction::JobOnly)
+                .await
+                .map(drop);
+        }
         if job.snapshot == Timestamp::ZERO {
             self.stop_earlier_rounds(job, term, &self.stop).await?;
             if let Some(import) = next.statement.import_mut() {
@@ -384,6 +399,15 @@ impl Worker {
         self.stop_earlier_rounds(&restarted, term, &self.stop).await?;
         self.release_holds(&restarted, None).await
     }
+}
+
+/// Returns a service that the node's SQL layer provides when it starts.
+pub(super) async fn from_sql_layer<T>(service: &SetOnce<T>) -> StepResult<&T> {
+    let service = tokio::time::timeout(HOST_TIMEOUT, service.wait()).await;
+    Ok(service.map_err(|_| DdlError::Internal {
+        class: ErrorClass::Transient,
+        message: "the node's SQL layer has not started".into(),
+    })?)
 }
 
 /// Abandons `work` if it outlives an interrupt, for example because a call to the store hangs. That is as safe

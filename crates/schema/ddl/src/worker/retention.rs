@@ -11,7 +11,7 @@ use ilmenite_store::KeyRange;
 use ilmenite_table::whole_tables;
 use tokio::time::Instant;
 
-use super::Worker;
+use super::{Submitter, Worker};
 use crate::job::Job;
 
 /// How long the disk must stay full before anything is released early, and again before each further release.
@@ -130,7 +130,7 @@ impl Worker {
             .iter()
             .any(|job| probe.conflicts_with(&job.value))
         {
-            self.submit_job(&request, None).await?;
+            self.submit_job(&request, Submitter::Client).await?;
         }
         Ok(())
     }

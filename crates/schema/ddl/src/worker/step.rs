@@ -146,6 +146,7 @@ impl<'a> Step<'a> {
             DdlStatement::TruncateTable { table } => self.truncate_table(&table).await?,
             DdlStatement::ImportInto(import) => self.begin_import(&import).await?,
             DdlStatement::Script(_) => self.begin_script().await?,
+            DdlStatement::Registered(_) => return Err(DdlError::bug("a registered kind has no first step")),
             DdlStatement::AdoptTables(_)
             | DdlStatement::RecoverTable { .. }
             | DdlStatement::RecoverDatabase { .. } => Box::pin(self.return_tables()).await?,
@@ -503,6 +504,9 @@ impl<'a> Step<'a> {
                 false => StageJump::RollBack,
             };
             self.job.jump(jump);
+            return Ok(());
+        } else if self.job.statement.registered().is_some() {
+            self.job.jump(StageJump::RollBack);
             return Ok(());
         } else if self.job.statement.imports() {
             return self.roll_back_import().await;

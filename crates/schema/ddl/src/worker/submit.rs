@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use ilmenite_alter::{DdlError, DdlStatement, JobId, JobRequest, Result};
 use ilmenite_base::{ErrorClass, RetryPolicy};
-use ilmenite_catalog::Meta;
-use ilmenite_store::rows::encode;
+use ilmenite_catalog::{Meta, OwnerTerm};
+use ilmenite_store::rows::{StoredMetadataRow, encode};
 use ilmenite_store::{Check, Timestamp, Transaction, TxnMode};
 
 use super::Worker;
-use crate::job::{EventKind, Job, job_key, source_key, storage_key};
+use crate::job::{EventKind, Job, JobPlan, job_key, source_key, storage_key};
 use crate::receipt::JobTicket;
 
 /// The retry policy for a submission that conflicts with a concurrent transaction.
@@ -27,15 +28,44 @@ const FIND_SUBMITTED_RETRY: RetryPolicy = RetryPolicy {
     max_delay: Duration::from_secs(5),
 };
 
+#[derive(Clone, Copy)]
+pub(crate) enum Submitter<'a> {
+    /// A session, or the server itself.
+    Client,
+    /// A replica, which may repeat the statement.
+    Replica(&'a JobTicket<'a>),
+    /// A job of a registered kind, whose step commits together with the submission.
+    Job(&'a ParentLink<'a>),
+}
+
+/// The step of a job that submits a child.
+pub(crate) struct ParentLink<'a> {
+    pub(super) stored: &'a StoredMetadataRow<Job>,
+    pub(super) next: Job,
+    pub(super) state: Bytes,
+    pub(super) term: &'a OwnerTerm,
+}
+
+impl ParentLink<'_> {
+    /// Adds the parent's step to the transaction that queues `child`.
+    fn link(&self, txn: &mut Transaction, child: &mut Job) -> Result<()> {
+        let mut parent = self.next.clone();
+        parent.registered_mut()?.child = Some(child.id);
+        child.parent = Some(parent.id);
+        txn.put(self.stored.key.clone(), encode(&parent)?, Check::None)?;
+        txn.put(source_key(parent.id), self.state.clone(), Check::None)?;
+        for condition in [self.stored.unchanged(), self.term.guard()] {
+            txn.require(condition.key, condition.value);
+        }
+        Ok(())
+    }
+}
+
 impl Worker {
-    pub(crate) async fn submit_job(
-        &self,
-        request: &JobRequest,
-        ticket: Option<&JobTicket<'_>>,
-    ) -> Result<JobId> {
+    pub(crate) async fn submit_job(&self, request: &JobRequest, submitter: Submitter<'_>) -> Result<JobId> {
         let mut attempts = SUBMIT_RETRY.begin();
         loop {
-            match self.try_submit(request, ticket).await {
+            match self.try_submit(request, submitter).await {
                 Ok(id) => {
                     self.notify();
                     return Ok(id);
@@ -47,7 +77,7 @@ impl Worker {
         }
     }
 
-    async fn try_submit(&self, request: &JobRequest, ticket: Option<&JobTicket<'_>>) -> Result<JobId> {
+    async fn try_submit(&self, request: &JobRequest, submitter: Submitter<'_>) -> Result<JobId> {
         crate::failpoint("ddl::submit::before")?;
         let replacement = request
             .statement
@@ -75,10 +105,19 @@ impl Worker {
         job.next_auto_id = self.next_auto_id(&job).await?;
         job.involve_related_tables(&self.catalog.view());
         Box::pin(self.involve_recovered_parents(&mut job)).await?;
-        if let Some(ticket) = ticket
-            && let Some(earlier) = ticket.issue(&mut txn, &mut job).await?
-        {
-            return Ok(earlier);
+        match submitter {
+            Submitter::Client => {}
+            Submitter::Replica(ticket) => {
+                if let Some(earlier) = ticket.issue(&mut txn, &mut job).await? {
+                    return Ok(earlier);
+                }
+            }
+            Submitter::Job(parent) => parent.link(&mut txn, &mut job)?,
+        }
+        if let Some(registered) = request.statement.registered() {
+            // Its task may already be running, so even a queued job has something to roll back.
+            job.start_plan(JobPlan::Registered);
+            txn.put(source_key(id), registered.state.clone(), Check::None)?;
         }
         if let Some(earlier) = Box::pin(self.link_script(&mut txn, &mut job, request)).await? {
             return Ok(earlier);

@@ -9,6 +9,7 @@ mod history;
 mod jobs;
 mod known_bugs;
 mod merging;
+mod registered_kinds;
 mod rewrite;
 mod throttling;
 mod undo;

@@ -12,10 +12,13 @@ use crate::{actions, widgets};
 
 pub(super) async fn submit(Path(id): Path<i64>, form: FormPost) -> Result<Redirect, Response> {
     let path = format!("/jobs/{id}");
-    form.request
+    let result = form
+        .request
         .run(actions::control_job(id, &form.fields), &path)
         .await?;
-    Ok(Redirect::to(&path))
+    // An undo returns the id of its own job.
+    let job = result.first().and_then(|row| row.get("JOB_ID"));
+    Ok(Redirect::to(&job.map_or(path, |id| format!("/jobs/{id}"))))
 }
 
 /// Renders the buttons that apply in the job's current state.

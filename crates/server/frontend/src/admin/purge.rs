@@ -6,8 +6,9 @@ use ilmenite_error::{Error, Result};
 use ilmenite_infoschema::check_statement_privileges;
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
+use ilmenite_session::jobs::{job_settings, wait_for_end};
 
-use crate::schema_change::{job_settings, submit, wait_for_end};
+use crate::schema_change::submit;
 
 /// The maximum number of attempts to release a job's objects. An attempt misses a table that is renamed
 /// meanwhile.

@@ -7,20 +7,22 @@ use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_infoschema::{check_job_control, check_statement_privileges};
 use ilmenite_script::{reversal_requests, source_of};
 use ilmenite_session::SessionContext;
+use ilmenite_session::jobs::{job_settings, runs_async, wait_for_end};
 use ilmenite_session::table_locks::renames_of;
 
-use crate::schema_change::{
-    PreviewRow, Previewer, broken_objects, job_settings, submit, wait_for_end, warn_of_breakage,
-};
+use crate::schema_change::{PreviewRow, Previewer, broken_objects, submit, warn_of_breakage};
 
 /// Undoes the jobs, and returns their outcomes in the order of `ids`. The newest job is undone first, because
 /// it may depend on the others. For the same reason, a failure leaves the older jobs alone.
+///
+/// With `ilmenite_ddl_async`, the last undo is only queued, and each outcome has the id of the undo's own job.
 pub(super) async fn undo_jobs(ctx: &mut SessionContext, ids: &[JobId]) -> Result<Vec<(JobId, Result<()>)>> {
     ctx.check_writable()?;
     ctx.txn.commit().await?;
     let mut results = Vec::from_iter(ids.iter().map(|id| (*id, Ok(()))));
     let mut newest_first = Vec::from_iter(&mut results);
     newest_first.sort_by_key(|(id, _)| Reverse(*id));
+    let (is_async, oldest) = (runs_async(ctx)?, ids.iter().min().copied());
     let mut failed = None;
     for (id, result) in newest_first {
         if let Some(failed) = failed {
@@ -29,9 +31,11 @@ pub(super) async fn undo_jobs(ctx: &mut SessionContext, ids: &[JobId]) -> Result
             continue;
         }
         let before = ctx.engine.catalog.view();
-        *result = Box::pin(undo_job(ctx, *id)).await;
+        let waits = !is_async || Some(*id) != oldest;
+        let undo = Box::pin(undo_job(ctx, *id, waits)).await;
+        *result = undo.map(|undo| *id = if is_async { undo } else { *id });
         ctx.statement.check()?;
-        if result.is_ok() {
+        if result.is_ok() && waits {
             // A program that was created after the change can depend on it.
             let broken = Box::pin(broken_objects(ctx, &before, &ctx.engine.catalog.view())).await?;
             for row in broken {
@@ -51,9 +55,10 @@ pub(super) async fn undo_jobs(ctx: &mut SessionContext, ids: &[JobId]) -> Result
     Ok(results)
 }
 
-/// Runs the undo of job `id`, and waits for its further attempts if it has any.
-async fn undo_job(ctx: &mut SessionContext, id: JobId) -> Result<()> {
+/// Queues the undo of job `id`, and returns the undo's job. With `waits`, it also waits for all attempts of the undo.
+async fn undo_job(ctx: &mut SessionContext, id: JobId, waits: bool) -> Result<JobId> {
     let mut settings = job_settings(ctx)?;
+    settings.session = settings.session.filter(|_| waits);
     let mut statement = ctx.engine.ddl.prepare_undo(id, &mut settings).await?;
     check_statement_privileges(ctx, &statement)?;
     if let DdlStatement::Script(script) = &mut statement {
@@ -72,12 +77,12 @@ async fn undo_job(ctx: &mut SessionContext, id: JobId) -> Result<()> {
         settings,
     };
     let mut attempt = submit(ctx, request).await?;
-    while let Err(error) = Box::pin(wait_for_end(ctx, attempt, false)).await {
+    while waits && let Err(error) = Box::pin(wait_for_end(ctx, attempt, false)).await {
         let failed = ctx.engine.ddl.job_details(attempt).await?;
         attempt = failed.and_then(|job| job.retried_by).ok_or(error)?;
     }
     ctx.table_locks.follow(&renames);
-    Ok(())
+    Ok(attempt)
 }
 
 /// Returns the EXPLAIN rows for undoing the jobs, newest first. Fails if an undo would be rejected.

@@ -10,6 +10,7 @@ use ilmenite_ddl::{
 use ilmenite_error::{Result, WarningLevel, code};
 use ilmenite_parser::Ddl;
 use ilmenite_plan::Privilege;
+use ilmenite_session::jobs::job_settings;
 use ilmenite_session::{NodeRequest, SessionContext};
 use ilmenite_translate::preceding_sort;
 use serde::Serialize;
@@ -19,7 +20,7 @@ use super::expiry::expiry_row;
 use super::impact::ImpactFinder;
 use super::instant::{asks_for_instant, check_instant};
 use super::privileges::check_ddl_privileges;
-use super::run::{job_settings, job_statement};
+use super::run::job_statement;
 use crate::temporary_tables::preview::{RemainingChange, preview_own};
 
 /// A reason why the check of a script fails.

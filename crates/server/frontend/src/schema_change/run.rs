@@ -1,36 +1,29 @@
 //! Executes a DDL statement: submits the job, waits for it and reports the result to the client.
 
 use ilmenite_alter::schema::build_table;
-use ilmenite_alter::{
-    AlterAction as Action, DdlError, DdlStatement, ForcePolicy, JobId, JobRequest, JobSettings, StepRole,
-    VerifyLevel,
-};
+use ilmenite_alter::{DdlStatement, JobId, JobRequest, StepRole};
 use ilmenite_catalog::{ColumnInfo, TableInfo};
-use ilmenite_error::{Error, Result, WarningLevel};
-use ilmenite_executor::{ResultSink, StatementOutcome, StopReason};
-use ilmenite_expr::SqlMode;
+use ilmenite_error::{Error, Result};
+use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_parser::{AlterAction, CreateTable, Ddl};
-use ilmenite_session::rowset::{RowSet, int_column};
+use ilmenite_session::jobs::{beside, job_settings, report, runs_async, send_job_id, wait_for_end};
 use ilmenite_session::table_locks::renames_of;
 use ilmenite_session::{SessionContext, Warnings};
 use ilmenite_translate::{
     SessionSettings, TranslateContext, apply_settings, create_table, preceding_conversion, preceding_rebuild,
     preceding_sort, translate,
 };
-use ilmenite_types::{Datum, portable_zone_name};
-use ilmenite_vars::Scope;
 
 use super::deferred::{depends_on_definition, settings_for_job, wait_for_earlier_jobs};
 use super::instant::{asks_for_instant, check_instant};
 use super::privileges::check_ddl_privileges;
 use super::programs::{run_program_ddl, translate_program};
-use super::progress::{beside, follow, report};
 use super::view::create_view;
 use crate::regions::{new_table_of, pre_split};
 use crate::temporary_tables::change::run_own;
 
-/// Translates a DDL statement, submits its job and waits for it. With `ilmenite_ddl_async`, ALTER TABLE
-/// returns the job id immediately. The caller has already committed the open transaction.
+/// Translates a DDL statement, submits its job and waits for it. With `ilmenite_ddl_async`, it may
+/// return the job id immediately. The caller has already committed the open transaction.
 pub(crate) async fn run(
     ctx: &mut SessionContext,
     ddl: &Ddl,
@@ -88,17 +81,11 @@ pub(crate) async fn run(
             .map(|(run, _)| (run, StepRole::Preliminary));
         Box::pin(run_request(ctx, preceding)).await?;
     }
-    if can_run_async(&request.statement)
-        // A session that holds table locks never runs a job asynchronously. The job relies on those locks to
-        // exclude writers, so the session must wait instead of writing concurrently.
-        && !ctx.table_locks.hold()
-        && &*ctx.variable("ilmenite_ddl_async", Scope::Any)? == "ON"
-    {
+    if can_run_async(&request.statement) && runs_async(ctx)? {
         request.settings.session = None;
-        let id = ctx.engine.ddl.submit(request).await?;
-        let mut answer = RowSet::new(vec![int_column("JOB_ID")]);
-        answer.rows.push(vec![Datum::Int(id)]);
-        return answer.send(sink).await;
+        let id = submit(ctx, request).await?;
+        leave_dropped_database(ctx, ddl);
+        return send_job_id(id, sink).await;
     }
     let (running, renames) = (ctx.statement.clone(), renames_of(&request.statement));
     let new_table = new_table_of(&request.statement, &ctx.schema());
@@ -110,6 +97,11 @@ pub(crate) async fn run(
         ctx.table_locks.end_if_all_dropped(&ctx.engine.catalog.view());
     }
     ctx.table_locks.follow(&renames);
+    leave_dropped_database(ctx, ddl);
+    Ok(done(ctx, ddl))
+}
+
+fn leave_dropped_database(ctx: &mut SessionContext, ddl: &Ddl) {
     if let Ddl::DropDatabase { name, .. } = ddl
         && ctx
             .database
@@ -119,7 +111,6 @@ pub(crate) async fn run(
         ctx.database = None;
         ctx.unreported.note_schema();
     }
-    Ok(done(ctx, ddl))
 }
 
 /// Translates a DDL statement into a request for the `ddl` crate, using the session's variables.
@@ -203,85 +194,19 @@ pub(super) fn request(ctx: &SessionContext, statement: DdlStatement) -> Result<J
     })
 }
 
-/// Returns whether `ilmenite_ddl_async` applies to the statement.
+/// Returns whether `ilmenite_ddl_async` applies to the statement. One that creates an object waits, because the next
+/// statements use the object. TRUNCATE TABLE waits, because it would remove the rows that they insert.
 fn can_run_async(statement: &DdlStatement) -> bool {
-    match statement {
-        // ADD FOREIGN KEY always runs synchronously, because clients expect the existing rows to have been
-        // validated when the statement returns.
-        DdlStatement::AlterTable { actions, .. } => !actions
-            .iter()
-            .any(|action| matches!(action, Action::AddForeignKey(_))),
-        DdlStatement::AlterPartitions { .. } => true,
-        _ => false,
-    }
-}
-
-/// Builds a job's settings from the session and global variables.
-pub(crate) fn job_settings(ctx: &SessionContext) -> Result<JobSettings> {
-    let number = |name: &str| -> Result<u64> {
-        let text = ctx.variable(name, Scope::Any)?;
-        text.parse()
-            .map_err(|_| Error::bug(format!("{name} is '{text}'")))
-    };
-    let globals = &ctx.engine.globals;
-    // Global sort through object storage requires both distributed tasks (`tidb_enable_dist_task`) and fast
-    // reorg (ingestion of sorted index entries). If either is off, each index is sorted locally.
-    let through_storage = globals.flag("tidb_enable_dist_task") && globals.flag("tidb_ddl_enable_fast_reorg");
-    let cloud_storage_uri = if through_storage {
-        globals.get("tidb_cloud_storage_uri").to_string()
-    } else {
-        String::new()
-    };
-    Ok(JobSettings {
-        concurrency: number("tidb_ddl_reorg_worker_cnt")? as u32,
-        batch_size: number("tidb_ddl_reorg_batch_size")? as u32,
-        max_write_speed_bytes: number("tidb_ddl_reorg_max_write_speed")?,
-        cloud_storage_uri,
-        verify: match &*globals.get("ilmenite_ddl_verify") {
-            "sort" => VerifyLevel::Sort,
-            "off" => VerifyLevel::Off,
-            _ => VerifyLevel::Full,
-        },
-        service_scope: ctx.engine.catalog.task_scope(),
-        session: Some(ctx.txn.session_id()),
-        submitted_by: format!("{}@{}", ctx.user, ctx.host),
-        by_administrator: ctx.is_administrator(),
-        foreign_key_checks: ctx.vars.foreign_key_checks,
-        time_zone: match &*ctx.variable("time_zone", Scope::Session)? {
-            "SYSTEM" => portable_zone_name(&ctx.vars.time_zone),
-            named => named.to_owned(),
-        },
-        truncates_fractions: ctx.vars.sql_mode.has(SqlMode::TIME_TRUNCATE_FRACTIONAL),
-        is_strict: ctx.vars.sql_mode.is_strict(),
-        forbids_zero_dates: ctx.vars.sql_mode.has(SqlMode::NO_ZERO_DATE),
-        postpones: &*ctx.variable("ilmenite_ddl_postpone_publish", Scope::Any)? == "ON",
-        announces: ctx.engine.webhook().is_some(),
-        window: ctx.variable("ilmenite_ddl_window", Scope::Any)?.to_string(),
-        manual_recovery: &*ctx.variable("ilmenite_ddl_manual_recovery", Scope::Any)? == "ON",
-        shuffles: globals.flag("ilmenite_ddl_shuffle"),
-        max_block_ms: number("ilmenite_ddl_max_block_ms")?,
-        block_ceiling_ms: match ctx.vars.is_assigned(globals, "ilmenite_ddl_max_block_ms") {
-            true => 0,
-            false => number("ilmenite_ddl_block_ceiling_ms")?,
-        },
-        force: match number("ilmenite_ddl_force_after")? {
-            0 => None,
-            after_seconds => Some(ForcePolicy {
-                after_seconds,
-                only_user: ctx.kills_only(),
-            }),
-        },
-        undo_seconds: number("ilmenite_ddl_undo_hours")? * 3600,
-        lock_wait_seconds: Some(ctx.vars.table_lock_wait_timeout.as_secs()),
-        origin: ctx.job_origin,
-        session_settings: None,
-        undoes: None,
-        parent: ctx
-            .txn
-            .recorder
-            .as_ref()
-            .map(|recorder| (recorder.journal.run, StepRole::Statement)),
-    })
+    matches!(
+        statement,
+        DdlStatement::AlterTable { .. }
+            | DdlStatement::AlterPartitions { .. }
+            | DdlStatement::RenameTables { .. }
+            | DdlStatement::DropDatabase { .. }
+            | DdlStatement::DropTables { .. }
+            | DdlStatement::DropViews { .. }
+            | DdlStatement::DropSequences { .. }
+    )
 }
 
 /// Submits a schema change job and waits for it to finish.
@@ -315,49 +240,4 @@ pub(crate) async fn submit(ctx: &SessionContext, request: JobRequest) -> Result<
         .until_stopped(ilmenite_migrate::check_on_old_server(&ctx.engine, &request))
         .await?;
     Ok(ctx.engine.ddl.submit(request).await?)
-}
-
-/// Waits for a job that this session submitted. `locks` is true if the job only acquires or releases table
-/// locks.
-pub(crate) async fn wait_for_end(ctx: &mut SessionContext, id: JobId, locks: bool) -> Result<()> {
-    let ddl = ctx.engine.ddl.clone();
-    let following = Box::pin(follow(&ddl, id, &ctx.statement));
-    let waited = beside(ddl.wait(id, &ctx.statement.cancel), following).await;
-    // The session of a file is also killed when its job pauses or moves, and only the file's rollback cancels a step.
-    let is_cancelled =
-        || ctx.statement.stop_reason() == Some(StopReason::Killed) && ctx.txn.recorder.is_none();
-    let outcome = match waited {
-        Err(DdlError::Detached { .. }) if locks || is_cancelled() => {
-            for (_, result) in ddl.cancel(&[id]).await {
-                match result {
-                    // If it is too late to cancel, the job will finish shortly anyway.
-                    Ok(()) | Err(DdlError::CannotCancel { .. } | DdlError::CancelFinished { .. }) => {}
-                    Err(error) => return Err(error.into()),
-                }
-            }
-            let never = tokio_util::sync::CancellationToken::new();
-            ddl.wait(id, &never).await
-        }
-        other => other,
-    };
-    // Reload the schema so that this session's next statement sees the change or its rollback. If the reload
-    // fails, still report the job's outcome. That is safe because the node rejects statements until it has
-    // loaded the current schema.
-    if let Err(error) = ctx.engine.catalog.refresh().await {
-        ctx.warnings.warn(&error.into());
-    }
-    ctx.engine.summary.follow_schema(&ctx.engine.catalog.view());
-    ctx.txn.note_job_commit();
-    let outcome = outcome?;
-    for warning in outcome.warnings {
-        let level = match warning.code {
-            _ if outcome.has_warnings => WarningLevel::Warning,
-            ilmenite_error::code::cannot_undo_job
-            | ilmenite_error::code::spatial_index_unused
-            | ilmenite_error::code::unsupported_ddl => WarningLevel::Warning,
-            _ => WarningLevel::Note,
-        };
-        ctx.warnings.push(level, warning.code, warning.message);
-    }
-    Ok(())
 }

@@ -5,9 +5,10 @@ use ilmenite_error::Result;
 use ilmenite_parser::{Batch, sql};
 use ilmenite_script::{BackfillKind, BackfillPlan, DmlMode};
 use ilmenite_session::SessionContext;
+use ilmenite_session::jobs::job_settings;
 
 use super::submit::default_batch_rows;
-use crate::schema_change::{PreviewRow, job_settings};
+use crate::schema_change::PreviewRow;
 
 /// The approximate time in which a job writes a row or one of its index entries.
 const WRITE_SECONDS: f64 = 7e-6;

@@ -3,7 +3,6 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Weak};
 
-use ilmenite_alter::JobSettings;
 use ilmenite_boxed_async::boxed_async;
 use ilmenite_ddl::ScriptTask;
 use ilmenite_error::{Error, Result};
@@ -14,7 +13,6 @@ use ilmenite_session::statement::DiscardSink;
 use ilmenite_session::{NodeServices, SessionContext, SessionEntry};
 
 use crate::Session;
-use crate::schema_change::job_settings;
 
 /// Implements `JobHost::run_script`.
 pub(crate) async fn run(services: Weak<NodeServices>, task: ScriptTask) -> Result<()> {
@@ -41,11 +39,8 @@ impl DerefMut for InternalSession {
 #[boxed_async]
 impl JobSession for InternalSession {
     fn register(&mut self) -> Arc<SessionEntry> {
-        let entry = Arc::new(SessionEntry::new(
-            self.user.clone(),
-            self.host.clone(),
-            self.memory.clone(),
-        ));
+        let entry = SessionEntry::new(self.user.clone(), self.host.clone(), self.memory.clone());
+        let entry = Arc::new(entry);
         self.engine.registry.insert(entry.clone(), 0);
         self.0.entry = entry.clone();
         entry
@@ -77,10 +72,6 @@ impl JobSession for InternalSession {
 
     fn prepared_texts(&self) -> Vec<(String, String)> {
         self.0.prepared.texts()
-    }
-
-    fn job_settings(&self) -> Result<JobSettings> {
-        job_settings(self)
     }
 
     async fn close(&mut self) {

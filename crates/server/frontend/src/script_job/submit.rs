@@ -13,12 +13,12 @@ use ilmenite_parser::{Batch, FileAction, ParsedStatement, parse_single};
 use ilmenite_plan::Privilege;
 use ilmenite_script::{BackfillKind, BackfillPlan, refused, source_of};
 use ilmenite_session::SessionContext;
+use ilmenite_session::jobs::{job_settings, runs_async, send_job_id, wait_for_end};
 use ilmenite_session::rowset::{RowSet, int_column, text_column};
 use ilmenite_session::statement::evaluate;
 use ilmenite_types::Datum;
-use ilmenite_vars::Scope;
 
-use crate::schema_change::{job_settings, submit, wait_for_end};
+use crate::schema_change::submit;
 
 const MAX_NAME_CHARS: usize = 255;
 /// The size of the batches of a file or an expiry, unless the user has set `tidb_ddl_reorg_batch_size`.
@@ -122,10 +122,8 @@ pub(crate) async fn run_batch(
     let mut request = request(ctx, subject, parsed.text.to_string(), exact_text(parsed)?)?;
     request.settings.batch_size = batch.rows;
     let id = submit(ctx, request).await?;
-    if &*ctx.variable("ilmenite_ddl_async", Scope::Any)? == "ON" {
-        let mut answer = RowSet::new(vec![int_column("JOB_ID")]);
-        answer.rows.push(vec![Datum::Int(id)]);
-        return answer.send(sink).await;
+    if runs_async(ctx)? {
+        return send_job_id(id, sink).await;
     }
     wait_for_end(ctx, id, false).await?;
     let job = ctx.engine.ddl.job_details(id).await?;

@@ -24,6 +24,7 @@ use ilmenite_parser::{
 use ilmenite_plan::LoadPlan;
 use ilmenite_planner::{PlanEnv, PlanMode, plan_load};
 use ilmenite_session::SessionContext;
+use ilmenite_session::jobs::{job_settings, wait_for_end};
 use ilmenite_session::statement::{
     PlanView, RunVariables, StatementTables, apply_side_effects, begin_run, build_options,
     check_targets_writable, eval_context, load_runs_programs, load_with_programs,
@@ -35,7 +36,7 @@ use ilmenite_vars::Scope;
 
 use super::explain::{changes_shown, send};
 use crate::import::{explain_import, explained, job_of, look, receive, request_of, submit};
-use crate::schema_change::{PreviewRow, job_settings, wait_for_end};
+use crate::schema_change::PreviewRow;
 use crate::server_files::check_file;
 
 /// The name under which the client's file is stored in the temporary directory.

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use futures::FutureExt;
-use ilmenite_backup::{BackupJobRequest, BackupOperation, Manifest, TableIdMapping};
+use ilmenite_backup::{BackupJobRequest, BackupOperation, Backups, Manifest, TableIdMapping};
 use ilmenite_session::SessionContext;
 use ilmenite_store::{CommitOptions, run_txn};
 use ilmenite_task::{TaskSpec, TaskState};
@@ -349,8 +349,9 @@ async fn restore_is_reported_finished_only_after_its_tables_are_published() {
     let storage = ilmenite_objstore::ObjectStorage::from_uri(&uri).unwrap();
     let manifest = Manifest::read(&storage, None, &a.statement.cancel).await.unwrap();
     let old = TableIdMapping::in_keys_of(manifest.tables().map(|table| &table.info));
-    let claimed = a.claim_tables(old.len()).await.unwrap();
+    let claimed = a.claim_tables(old.len(), None).await.unwrap();
     let request = BackupJobRequest {
+        task_key: Backups::new_task_key(),
         work: BackupOperation::Restore {
             manifest,
             ids: TableIdMapping::new(old, claimed.ids.start),
@@ -363,7 +364,9 @@ async fn restore_is_reported_finished_only_after_its_tables_are_published() {
         concurrency: 0,
         connection: 0,
     };
-    crate::backup::wait_for(a, request).await.unwrap();
+    let (backups, tasks) = (&node.engine.node.backups, &node.engine.node.tasks);
+    let task = backups.submit(tasks, request).await.unwrap();
+    Backups::wait(tasks, task, &a.statement.cancel).await.unwrap();
     assert_eq!(
         ok(a, "SHOW RESTORES").await.column("State"),
         ["Running", "Finished"]

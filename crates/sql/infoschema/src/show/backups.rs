@@ -159,6 +159,7 @@ pub(crate) async fn show(ctx: &SessionContext, what: Transfer) -> Result<RowSet>
 fn state(state: TaskState) -> &'static str {
     match state {
         TaskState::Pending => "Wait",
+        TaskState::Paused => "Paused",
         TaskState::Succeed => "Finished",
         TaskState::Reverted | TaskState::Failed => "Failed",
         _ => "Running",

@@ -7,6 +7,7 @@ use ilmenite_base::ErrorClass;
 use ilmenite_codec::key::record_range;
 use ilmenite_ddl::{Job, JobState, JobStep, JobType, JournalEntry, JournalHead, Reversal};
 use ilmenite_error::{Error, Result, code};
+use ilmenite_session::jobs::job_settings;
 use ilmenite_store::KeyRange;
 use ilmenite_table::ByteRateLimiter;
 
@@ -207,7 +208,7 @@ impl Runner {
         // This fails for a job that has ended or soon will.
         engine.ddl.cancel(&[step.job]).await;
         let job = self.ended_job(step.job).await?;
-        let mut settings = self.session.job_settings()?;
+        let mut settings = job_settings(&self.session)?;
         if self.task.job.undoes().is_none() {
             (settings.max_write_speed_bytes, settings.window) = (0, String::new());
         }

@@ -7,7 +7,6 @@ use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 
 use super::routines::routine_kind;
-use crate::schema_change::definer::check_definer;
 use crate::schema_change::privileges::{on_database, refuse_virtual};
 
 /// Checks the privileges on the statement's objects. The DEFINER clause and the table of DROP TRIGGER are
@@ -44,7 +43,7 @@ pub(crate) fn check_program_privileges(ctx: &SessionContext, ddl: &ProgramDdl) -
                 Some(old)
                     if old.security == ViewSecurity::Invoker && characteristics.invoker == Some(false) =>
                 {
-                    check_definer(ctx, &old.context.definer)
+                    ctx.check_definer(&old.context.definer)
                 }
                 _ => Ok(()),
             }

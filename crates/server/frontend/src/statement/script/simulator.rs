@@ -19,11 +19,12 @@ use ilmenite_parser::{
 use ilmenite_plan::{InsertSource, PlannedStatementKind, Privilege};
 use ilmenite_script::StatementClass;
 use ilmenite_session::SessionContext;
+use ilmenite_session::jobs::job_settings;
 use ilmenite_session::simulation::{HypotheticalPlanner, changed_tables, check_written_constants};
 use ilmenite_session::statement::run_query_into;
 
 use super::simple_dml::simple_dml;
-use crate::schema_change::{FindingKind, PreviewRow, Previewer, job_settings, nothing_to_drop};
+use crate::schema_change::{FindingKind, PreviewRow, Previewer, nothing_to_drop};
 use crate::script_job::{preview_backfill, preview_dml};
 use crate::set::run_set;
 use crate::statement::preparable::check_preparable;

@@ -5,15 +5,16 @@
 
 use bytes::Bytes;
 use ilmenite_auth::Account;
-use ilmenite_backup::Manifest;
+use ilmenite_backup::{BackupScope, Manifest};
 use ilmenite_base::JsonCodec;
 use ilmenite_catalog::{Settings, StoreDefaults};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{Backup, BackupSelection};
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
+use serde::{Deserialize, Serialize};
 
-use super::warn;
+use crate::result::warn;
 
 /// Requires SUPER and CREATE USER, because settings contain password hashes and secret values.
 fn check_privileges(ctx: &SessionContext) -> Result<()> {
@@ -26,7 +27,7 @@ fn check_privileges(ctx: &SessionContext) -> Result<()> {
         })
 }
 
-pub(super) fn are_backed_up(ctx: &SessionContext, backup: &Backup) -> Result<bool> {
+pub(crate) fn are_backed_up(ctx: &SessionContext, backup: &Backup) -> Result<bool> {
     let is_included = backup
         .with_settings
         .unwrap_or(matches!(backup.of, BackupSelection::Everything));
@@ -37,28 +38,23 @@ pub(super) fn are_backed_up(ctx: &SessionContext, backup: &Backup) -> Result<boo
 }
 
 /// The settings that a restore writes (`Some`) or removes (`None`).
-#[derive(Default)]
-pub(super) struct RestoredSettings(Vec<(Settings, Vec<SettingChange>)>);
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct RestoredSettings(Vec<(Settings, Vec<SettingChange>)>);
 
 type SettingChange = (String, Option<Bytes>);
 
 /// Takes the settings out of `manifest`, and returns those to restore. `is_rolled_forward` is whether the tables
 /// will be newer than the manifest.
-pub(super) async fn choose(
+pub(crate) async fn choose(
     ctx: &mut SessionContext,
-    backup: &Backup,
+    scope: &BackupScope,
+    with_settings: Option<bool>,
     manifest: &mut Manifest,
     is_rolled_forward: bool,
 ) -> Result<RestoredSettings> {
     const ABSENT: &str = "the backup has no accounts, global variables or plan bindings";
-    let (settings, is_explicit) = (
-        std::mem::take(&mut manifest.settings),
-        backup.with_settings.is_some(),
-    );
-    if !backup
-        .with_settings
-        .unwrap_or(matches!(backup.of, BackupSelection::Everything))
-    {
+    let (settings, is_explicit) = (std::mem::take(&mut manifest.settings), with_settings.is_some());
+    if !with_settings.unwrap_or(*scope == BackupScope::Everything) {
         return Ok(RestoredSettings::default());
     }
     if !is_explicit && is_in_use(ctx) {
@@ -141,12 +137,12 @@ async fn reconcile_root(
 
 impl RestoredSettings {
     /// Replaces the settings of the same names.
-    pub(super) async fn store(self, ctx: &mut SessionContext) -> Result<()> {
+    pub(crate) async fn store(&self, ctx: &mut SessionContext) -> Result<()> {
         if self.0.is_empty() {
             return Ok(());
         }
-        for (of, changes) in self.0 {
-            ctx.engine.catalog.put_settings(of, changes).await?;
+        for (of, changes) in &self.0 {
+            ctx.engine.catalog.put_settings(*of, changes.clone()).await?;
         }
         ctx.spread_settings().await
     }

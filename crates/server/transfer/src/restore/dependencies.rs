@@ -9,25 +9,8 @@ use ilmenite_error::Result;
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 
-use super::warn;
-
-/// Extends a scope of single tables by the sequences of their defaults. `find` looks up a table or sequence.
-pub(super) fn add_sequences<'a>(scope: &mut BackupScope, find: impl Fn(&str, &str) -> Option<&'a TableInfo>) {
-    let BackupScope::Tables(names) = scope else {
-        return;
-    };
-    let tables = Vec::from_iter(names.iter().filter_map(|(database, name)| find(database, name)));
-    for sequence in tables
-        .iter()
-        .flat_map(|table| &table.columns)
-        .flat_map(default_sequences)
-    {
-        let name = (sequence.schema.lower, sequence.table.lower);
-        if find(&name.0, &name.1).is_some_and(|found| found.sequence.is_some()) && !names.contains(&name) {
-            names.push(name);
-        }
-    }
-}
+use crate::result::warn;
+use crate::selection::add_sequences;
 
 /// Works like `add_sequences` for the sequences that the backup has and the server lacks.
 pub(super) fn add_missing_sequences(view: &SchemaView, manifest: &Manifest, scope: &mut BackupScope) {

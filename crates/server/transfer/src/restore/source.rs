@@ -4,23 +4,22 @@ use std::sync::Arc;
 
 use ilmenite_backup::log_archive::{ArchiveState, LogArchive, RecoveryPlan, TableCopies};
 use ilmenite_backup::{
-    BackupOperation, BackupScope, Backups, Error as BackupError, Manifest, TableIdMapping, back_up_log,
+    BackupJobRequest, BackupOperation, Backups, Error as BackupError, Manifest, TableIdMapping, back_up_log,
     pinned,
 };
-use ilmenite_catalog::{DatabaseProgram, EventSchedule, EventStatus};
+use ilmenite_catalog::{DatabaseProgram, EventSchedule, EventStatus, TableId};
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_objstore::ObjectStorage;
-use ilmenite_parser::{Backup, Transfer};
+use ilmenite_parser::Transfer;
 use ilmenite_replica::{RecoveryOptions, roll_forward};
 use ilmenite_session::SessionContext;
 use ilmenite_session::backup_error::{archive_error, failed};
 use ilmenite_session::scratch::StatementTempDir;
-use ilmenite_session::temporary_tables::ClaimedTables;
 use ilmenite_source::BinaryLog;
 use ilmenite_store::Timestamp;
 use ilmenite_task::Task;
 
-use super::{request, timestamp_of, wait_for};
+use super::request::{RestorePoint, RestoreRequest};
 
 pub(super) enum RestoreSource {
     Backup,
@@ -34,20 +33,26 @@ impl RestoreSource {
     /// Returns the source, and a manifest with the definitions at the time that the statement selects.
     pub(super) async fn open(
         ctx: &mut SessionContext,
-        backup: &Backup,
+        request: &RestoreRequest,
         storage: &ObjectStorage,
-        scope: &BackupScope,
     ) -> Result<(Manifest, RestoreSource)> {
-        let at = timestamp_of(ctx, &backup.until.clone().or(backup.snapshot.clone())).await?;
-        let (cancel, refused) = (&ctx.statement.cancel, |error| {
-            failed(ctx, Transfer::Restore, error)
-        });
-        if backup.until.is_none() {
-            return Ok((
-                Manifest::read(storage, at, cancel).await.map_err(refused)?,
-                RestoreSource::Backup,
-            ));
-        }
+        let (cancel, scope) = (&ctx.statement.cancel, &request.scope);
+        let refused = |error| failed(ctx, Transfer::Restore, error);
+        let at = match request.point {
+            RestorePoint::Until(at) => at,
+            RestorePoint::Backup(snapshot) => {
+                let manifest = Manifest::read(storage, Some(snapshot), cancel)
+                    .await
+                    .map_err(refused)?;
+                // If the backup has been deleted, an older one must not be restored instead.
+                return match manifest.snapshot == snapshot {
+                    true => Ok((manifest, RestoreSource::Backup)),
+                    false => Err(refused(BackupError::Unknown(format!(
+                        "backup at timestamp {snapshot} any more"
+                    )))),
+                };
+            }
+        };
         let archive = LogArchive::new(storage, cancel);
         if !archive.exists().await.map_err(refused)? {
             let scratch = StatementTempDir::new(&ctx.engine.spill_dir)?;
@@ -79,43 +84,42 @@ impl RestoreSource {
         Ok((manifest, RestoreSource::BinaryLog(Box::new(plan))))
     }
 
-    /// Reserves the private ids for the tables of `manifest`. A recovery also gets the id before those, for its
-    /// progress.
-    pub(super) async fn claim_ids(
-        &self,
-        ctx: &SessionContext,
-        manifest: &Manifest,
-    ) -> Result<(ClaimedTables, TableIdMapping)> {
-        let (old, extra) = match self {
-            RestoreSource::BinaryLog(plan) => (plan.ids(), 1),
-            _ => (
-                TableIdMapping::in_keys_of(manifest.tables().map(|table| &table.info)),
-                0,
-            ),
-        };
-        let claimed = ctx.claim_tables(extra + old.len()).await?;
-        let ids = TableIdMapping::new(old, claimed.ids.start + extra as i64);
-        Ok((claimed, ids))
+    /// Returns the number of private ids that the tables of `manifest` need.
+    pub(super) fn id_count(&self, manifest: &Manifest) -> usize {
+        self.ids(manifest, 0).all_new().end as usize
     }
 
-    /// Fills the private tables. Afterwards, `manifest` has the counters and the timestamp of their contents.
+    /// Assigns the ids from `first_id` on. A recovery keeps the first one for its progress.
+    fn ids(&self, manifest: &Manifest, first_id: TableId) -> TableIdMapping {
+        match self {
+            RestoreSource::BinaryLog(plan) => TableIdMapping::new(plan.ids(), first_id + 1),
+            _ => TableIdMapping::new(
+                TableIdMapping::in_keys_of(manifest.tables().map(|table| &table.info)),
+                first_id,
+            ),
+        }
+    }
+
+    /// Fills the private tables, or continues to if the task exists. Afterwards, `manifest` has the counters and the
+    /// timestamp of their contents.
     pub(super) async fn load(
         &self,
         ctx: &SessionContext,
-        backup: &Backup,
+        request: &RestoreRequest,
         storage: &ObjectStorage,
         manifest: &mut Manifest,
-        (claimed, ids): (&ClaimedTables, &TableIdMapping),
-    ) -> Result<Task> {
+        (task_key, first_id): (&str, TableId),
+    ) -> Result<(Task, TableIdMapping)> {
+        let ids = self.ids(manifest, first_id);
         let (start, copies) = match self {
             RestoreSource::BinaryLog(plan) => plan.starting_rows(manifest),
             _ => (manifest.clone(), TableCopies::default()),
         };
         let (uri, is_local) = match self {
             RestoreSource::ShippedLog(scratch) => (&scratch.uri, true),
-            _ => (&backup.uri, false),
+            _ => (&request.uri, false),
         };
-        let (snapshot, checksum) = (start.snapshot, backup.checksum);
+        let (snapshot, checksum) = (start.snapshot, request.checksum);
         let work = BackupOperation::Restore {
             manifest: start,
             ids: ids.clone(),
@@ -123,14 +127,22 @@ impl RestoreSource {
             is_local,
             checksum,
         };
+        let submission = BackupJobRequest {
+            task_key: task_key.to_owned(),
+            work,
+            uri: uri.clone(),
+            bytes_per_second: request.bytes_per_second,
+            concurrency: request.concurrency,
+            connection: request.connection,
+        };
         let loading = async {
-            let task = wait_for(ctx, request(ctx, backup, uri, work)).await;
+            let task = run_task(ctx, submission, &ids).await;
             let task = task.map_err(|error| failed(ctx, Transfer::Restore, error))?;
             if let RestoreSource::BinaryLog(plan) = self {
                 let options = RecoveryOptions {
-                    ids,
-                    progress_table: claimed.ids.start,
-                    bytes_per_second: backup.bytes_per_second,
+                    ids: &ids,
+                    progress_table: first_id,
+                    bytes_per_second: request.bytes_per_second,
                     checksum,
                     cancel: &ctx.statement.cancel,
                 };
@@ -144,10 +156,32 @@ impl RestoreSource {
             }
             Ok(task)
         };
-        match is_local {
+        let task = match is_local {
             true => loading.await,
             false => pinned(storage, snapshot, loading).await,
-        }
+        };
+        task.map(|task| (task, ids))
+    }
+}
+
+/// Submits the task unless it exists, and waits for it.
+async fn run_task(
+    ctx: &SessionContext,
+    request: BackupJobRequest,
+    ids: &TableIdMapping,
+) -> std::result::Result<Task, BackupError> {
+    let node = &ctx.engine.node;
+    let id = match node.tasks.get_by_key(&request.task_key).await? {
+        Some(status) => status.task.id,
+        None => node.backups.submit(&node.tasks, request).await?,
+    };
+    let task = Backups::wait(&node.tasks, id, &ctx.statement.cancel).await?;
+    // A former DDL owner may have submitted the task, and its rows are then in other tables.
+    match Backups::restored_ids(&task)? == *ids {
+        true => Ok(task),
+        false => Err(BackupError::Refused(
+            "the restore moved to another node as it began; run it again".into(),
+        )),
     }
 }
 

@@ -12,7 +12,7 @@ use ilmenite_session::SessionContext;
 use ilmenite_session::backup_error::archive_error;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum StorageAccess {
+pub enum StorageAccess {
     Read,
     /// Read and write access. All required operations are probed when the storage is opened.
     ReadAndWrite,
@@ -20,7 +20,7 @@ pub(crate) enum StorageAccess {
 
 /// Opens the object storage at `uri` if the user may access it. `refused` converts a failure reason, which
 /// contains no secrets, into an error.
-pub(crate) async fn open_storage(
+pub async fn open_storage(
     ctx: &SessionContext,
     uri: &str,
     purpose: StorageAccess,
@@ -58,7 +58,7 @@ async fn is_log_archive(ctx: &SessionContext, uri: &StorageUri) -> Result<bool> 
 }
 
 /// Executes `ADMIN ALTER DDL JOBS id SOURCE_URI = uri`.
-pub(crate) async fn renew_source_credentials(ctx: &SessionContext, id: JobId, uri: &str) -> Result<()> {
+pub async fn renew_source_credentials(ctx: &SessionContext, id: JobId, uri: &str) -> Result<()> {
     ctx.check(Privilege::File, "", "")?;
     if let Some(reason) = ilmenite_import::local_path(uri)?.and_then(|path| ctx.engine.files.barred(&path)) {
         return Err(DdlError::CannotAlter { id, reason }.into());

@@ -10,39 +10,42 @@ use ilmenite_alter::schema::{
 use ilmenite_backup::Manifest;
 use ilmenite_catalog::{Name, TableInfo};
 use ilmenite_error::Result;
-use ilmenite_parser::{Backup, BackupSelection};
 use ilmenite_session::SessionContext;
 
-use super::{database_of, warn};
+use super::request::NewName;
+use crate::result::warn;
 
 /// Applies the `TO` clause of RESTORE, which renames the single restored database or table.
-pub(super) fn rename(ctx: &mut SessionContext, backup: &Backup, manifest: &mut Manifest) -> Result<()> {
-    let (Some(to), Some(only)) = (&backup.to, manifest.databases.first_mut()) else {
+pub(super) fn rename(ctx: &mut SessionContext, to: Option<&NewName>, manifest: &mut Manifest) -> Result<()> {
+    let (Some(to), Some(only)) = (to, manifest.databases.first_mut()) else {
         return Ok(());
     };
     let (from, mut messages) = (only.info.name.clone(), Vec::new());
-    if let BackupSelection::Tables(_) = backup.of {
-        only.info.name = Name::new(database_of(ctx, to)?);
-        check_table_name(&to.name)?;
-        for table in only.tables.iter_mut().map(|table| &mut table.info) {
-            let old = std::mem::replace(&mut table.name, Name::new(&to.name));
-            rename_constraints(table, &old);
-            if (&old.lower, &from.lower) != (&table.name.lower, &only.info.name.lower) {
-                messages.extend(detach_table(&only.info.name, table));
+    match to {
+        NewName::Table { database, name } => {
+            only.info.name = Name::new(database);
+            check_table_name(name)?;
+            for table in only.tables.iter_mut().map(|table| &mut table.info) {
+                let old = std::mem::replace(&mut table.name, Name::new(name));
+                rename_constraints(table, &old);
+                if (&old.lower, &from.lower) != (&table.name.lower, &only.info.name.lower) {
+                    messages.extend(detach_table(&only.info.name, table));
+                }
             }
         }
-    } else {
-        only.info.name = Name::new(&to.name);
-        let mut objects = DatabaseObjects {
-            tables: only.tables.iter_mut().map(|table| &mut table.info).collect(),
-            programs: &mut only.programs,
-        };
-        if from.lower != only.info.name.lower {
-            let view = ctx.engine.catalog.view();
-            rename_database(&view, &mut objects, &from, &only.info.name);
-            let omitted;
-            (messages, omitted) = detach_database(&view, &mut objects, &from, &only.info.name);
-            only.tables.retain(|table| !omitted.contains(&table.info.name));
+        NewName::Database(name) => {
+            only.info.name = Name::new(name);
+            let mut objects = DatabaseObjects {
+                tables: only.tables.iter_mut().map(|table| &mut table.info).collect(),
+                programs: &mut only.programs,
+            };
+            if from.lower != only.info.name.lower {
+                let view = ctx.engine.catalog.view();
+                rename_database(&view, &mut objects, &from, &only.info.name);
+                let omitted;
+                (messages, omitted) = detach_database(&view, &mut objects, &from, &only.info.name);
+                only.tables.retain(|table| !omitted.contains(&table.info.name));
+            }
         }
     }
     messages.into_iter().for_each(|message| warn(ctx, message));

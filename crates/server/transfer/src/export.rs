@@ -24,6 +24,7 @@ use ilmenite_parser::{BackupSelection, DataFormat, Export, ExportSelection, Tran
 use ilmenite_plan::{Privilege, ResultColumn};
 use ilmenite_session::SessionContext;
 use ilmenite_session::backup_error::failed;
+use ilmenite_session::jobs::{job_settings, send_job_id};
 use ilmenite_session::rowset::{RowSet, text_column, uint_column};
 use ilmenite_session::statement::run_query_or_dml;
 use ilmenite_store::Timestamp;
@@ -32,9 +33,9 @@ use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
-use crate::backup::{check_there, scope, snapshot_of, wait_for};
-use crate::schema_change::job_settings;
+use crate::selection::{check_there, scope, snapshot_of};
 use crate::storage::{StorageAccess, open_storage};
+use crate::task_job::{self, TaskOutcome};
 
 /// The file name prefix of a query export, and the table name in its INSERT statements.
 const RESULT: &str = "result";
@@ -50,7 +51,7 @@ const MAX_FILE_BYTES: u64 = 1 << 30;
 const SCHEMA_SETTINGS: &str = "SET NAMES utf8mb4;\nSET time_zone = '+00:00';\n\
     SET sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES';\nSET foreign_key_checks = 0;\n";
 
-pub(crate) async fn run(
+pub async fn run(
     ctx: &mut SessionContext,
     export: &Export,
     sink: &mut dyn ResultSink,
@@ -74,7 +75,13 @@ pub(crate) async fn run(
             // which require an empty destination.
             release(&storage).await;
             let spec = spec?;
-            (Some(spec.snapshot), tables(ctx, export, spec).await?)
+            let snapshot = spec.snapshot;
+            let task = match submit(ctx, export, spec).await? {
+                TaskOutcome::Queued(id) => return send_job_id(id, sink).await,
+                TaskOutcome::Succeeded(task) => task,
+            };
+            let totals = Backups::exported(&ctx.engine.node.tasks, &task).await;
+            (Some(snapshot), totals.map_err(|error| export_failed(ctx, error))?)
         }
         ExportSelection::Query(select) => {
             let exported = query(ctx, select, &layout, &storage).await;
@@ -305,16 +312,16 @@ async fn write_definitions(
     Ok(spec)
 }
 
-async fn tables(ctx: &SessionContext, export: &Export, spec: ExportSpec) -> Result<ExportTotals> {
+async fn submit(ctx: &mut SessionContext, export: &Export, spec: ExportSpec) -> Result<TaskOutcome> {
     let request = BackupJobRequest {
+        task_key: Backups::new_task_key(),
         work: BackupOperation::Export(spec),
         uri: export.uri.clone(),
         bytes_per_second: 0,
         concurrency: export.concurrency,
         connection: ctx.connection_id,
     };
-    let done = async { Backups::exported(&ctx.engine.node.tasks, &wait_for(ctx, request).await?).await };
-    done.await.map_err(|error| export_failed(ctx, error))
+    task_job::run(ctx, Transfer::Export, request).await
 }
 
 /// Returns the names and contents of the SQL files that recreate the exported objects. Fails unless the user
@@ -395,7 +402,7 @@ async fn query(
 }
 
 /// Runs a query and sends all its rows to `sink`, ignoring `sql_select_limit`.
-pub(crate) async fn run_whole_query(
+pub async fn run_whole_query(
     ctx: &mut SessionContext,
     select: &QueryText,
     sink: &mut dyn ResultSink,

@@ -10,24 +10,24 @@ const MAX_PAUSES: usize = 64;
 
 /// A job's pauses, oldest first, in Unix milliseconds on the store's clock.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct PauseHistory(Vec<Range<u64>>);
+pub struct PauseHistory(Vec<Range<u64>>);
 
 impl PauseHistory {
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(crate) fn intervals(&self) -> &[Range<u64>] {
+    pub fn intervals(&self) -> &[Range<u64>] {
         &self.0
     }
 
-    pub(super) fn add(&mut self, pause_ms: Range<u64>) {
+    pub fn add(&mut self, pause_ms: Range<u64>) {
         self.0.push(pause_ms);
         self.0.drain(..self.0.len().saturating_sub(MAX_PAUSES));
     }
 
     /// Returns the number of seconds in `interval_ms` during which the job was not paused.
-    pub(crate) fn worked_seconds(&self, interval_ms: Range<u64>) -> f64 {
+    pub fn worked_seconds(&self, interval_ms: Range<u64>) -> f64 {
         let within = |other: &Range<u64>| {
             other
                 .end

@@ -13,7 +13,7 @@ use ilmenite_types::Datum;
 
 use crate::storage::{StorageAccess, open_storage};
 
-pub(crate) async fn run(
+pub async fn run(
     ctx: &mut SessionContext,
     statement: &BackupLogs,
     sink: &mut dyn ResultSink,

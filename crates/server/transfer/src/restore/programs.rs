@@ -8,7 +8,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_parser::LexMode;
 use ilmenite_session::SessionContext;
 
-use super::warn;
+use crate::result::warn;
 
 /// The longest part of a trigger's name that leaves room for a numeric suffix.
 const STEM_CHARS: usize = 58;
