@@ -10,6 +10,7 @@ mod disk_faults;
 mod forgotten_flags;
 mod import;
 mod interrupt;
+mod job_life_cycle;
 mod job_progress;
 mod kill;
 mod migration;

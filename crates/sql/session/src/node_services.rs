@@ -594,10 +594,15 @@ impl NodeServices {
         self.registry.all()
     }
 
-    /// Interrupts every running statement.
+    /// Interrupts the running statements for a shutdown, except those of jobs.
     pub fn interrupt_all(&self) {
         let spared = self.switchover_connection.load(Ordering::SeqCst);
-        for session in self.registry.all().iter().filter(|session| session.id != spared) {
+        for session in self
+            .registry
+            .all()
+            .iter()
+            .filter(|session| session.id != spared && !session.belongs_to_job)
+        {
             session.stop_statement(StopReason::ClientGone);
         }
     }

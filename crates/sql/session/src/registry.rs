@@ -32,6 +32,9 @@ pub struct SessionEntry {
     pub counters: StatusCounters,
     pub dump: DumpSlot,
     pub awaited_table: Mutex<Option<AwaitedTable>>,
+    /// Whether a job runs its statements in the session. Only the job's driver stops them for a shutdown, because any
+    /// other interruption fails the job.
+    pub belongs_to_job: bool,
     awaits_command: AtomicBool,
     state: Mutex<State>,
     killed: CancellationToken,
@@ -85,6 +88,7 @@ impl SessionEntry {
             counters: StatusCounters::default(),
             awaited_table: Mutex::default(),
             dump: DumpSlot::default(),
+            belongs_to_job: false,
             awaits_command: AtomicBool::new(false),
             state: Mutex::new(state),
             killed: CancellationToken::new(),

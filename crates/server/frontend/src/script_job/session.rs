@@ -39,7 +39,8 @@ impl DerefMut for InternalSession {
 #[boxed_async]
 impl JobSession for InternalSession {
     fn register(&mut self) -> Arc<SessionEntry> {
-        let entry = SessionEntry::new(self.user.clone(), self.host.clone(), self.memory.clone());
+        let mut entry = SessionEntry::new(self.user.clone(), self.host.clone(), self.memory.clone());
+        entry.belongs_to_job = true;
         let entry = Arc::new(entry);
         self.engine.registry.insert(entry.clone(), 0);
         self.0.entry = entry.clone();
