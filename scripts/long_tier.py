@@ -50,7 +50,7 @@ SLICES = [
     Slice("blocking", modules("change_kinds::no_statement_queues.*one_node")),
     Slice("cluster-blocking", modules("change_kinds::long_tier_no_statement_queues")),
     Slice("progress", modules("job_progress")),
-    Slice("jobs", modules("change_kinds", "empty_table_index", "interrupt", "job[s_]", "kill", "online", "partitioning")),
+    Slice("jobs", modules("change_kinds", "empty_table_index", "interrupt", "job", "kill", "online", "partitioning")),
     Slice("file-failpoints", modules("migration_files::failpoints")),
     Slice("random-files", modules("migration_files::generator")),
     Slice("migration-files", modules("apply", "backfill", "file_history", "migration_files", "rollback")),
