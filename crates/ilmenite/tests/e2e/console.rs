@@ -155,6 +155,7 @@ async fn console_can_explain_run_pause_and_cancel_a_schema_change() {
         assert!(root.get(&location).await.body.contains("Undo"));
         assert_eq!(root.post(&location, &[("act", "undo")]).await.status, 303);
         job::wait_for_all(&mut conn, 300).await;
+        assert!(root.get(&location).await.body.contains("This change was undone"));
         let tables = root.get("/tables?database=test").await.body;
         assert!(!tables.contains("i_new"), "{tables}");
         for page in PAGES {

@@ -373,9 +373,8 @@ async fn every_page_works_in_a_browser_without_third_party_requests() {
     assert_eq!(rows(&mut conn, "SHOW INDEX FROM orders").await.len(), 3);
     browser.press("Undo…").await;
     browser.press("Undo job").await;
-    browser.sees("This change was undone").await;
-    browser.press("job ").await;
     browser.sees("ADMIN UNDO DDL JOBS").await;
+    state_is(browser, "synced").await;
     add_recommended_index(browser).await;
     assert_eq!(rows(&mut conn, "SHOW INDEX FROM orders").await.len(), 2);
     browser.press("Log out").await;

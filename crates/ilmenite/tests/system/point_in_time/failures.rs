@@ -7,7 +7,7 @@ use mysql_async::prelude::Queryable;
 
 use super::{Destination, archiving_server, assert_refused, insert, run_all, status};
 use crate::support::cluster::{Cluster, lease_arg};
-use crate::support::{Server, files_below, rows, run, value, within};
+use crate::support::{Server, files_below, job, rows, run, value, within};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_node_continues_the_archive_of_a_killed_owner() {
@@ -188,7 +188,7 @@ async fn neither_another_cluster_nor_a_copy_of_the_store_writes_to_the_destinati
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_interrupted_recovery_leaves_no_table_and_can_be_repeated() {
+async fn a_killed_recovery_leaves_no_table_and_a_crashed_one_starts_again() {
     let (mut server, mut conn, destination) = archiving_server().await;
     run(&mut conn, "ALTER TABLE t ADD padding LONGTEXT").await;
     for a in 2..=5 {
@@ -223,7 +223,11 @@ async fn an_interrupted_recovery_leaves_no_table_and_can_be_repeated() {
             run(&mut conn, &format!("KILL QUERY {id}")).await;
         }
         assert!(restore.await.unwrap().is_err());
-        assert_eq!(value(&mut conn, "SHOW TABLES").await, "t");
+        if !kills_server {
+            assert_eq!(value(&mut conn, "SHOW TABLES").await, "t");
+        }
     }
-    assert_eq!(destination.values_at(&mut conn, "END").await, "1,2,3,4,5");
+    job::wait_for_all(&mut conn, 300).await;
+    let values = "SELECT GROUP_CONCAT(a ORDER BY a) FROM restored";
+    assert_eq!(value(&mut conn, values).await, "1,2,3,4,5");
 }
