@@ -93,6 +93,8 @@ pub(crate) struct AutoId {
     turn: tokio::sync::Mutex<()>,
     /// The total number of ids that pending requests are waiting for.
     wanted: AtomicU64,
+    /// The number of reservations that `alloc` has begun.
+    reservations: AtomicU64,
     /// The highest value that the counter in the store is known to have reached.
     reached: AtomicU64,
     /// The highest value that the cluster is known to have used or skipped. Unlike `reached`, it excludes blocks.
@@ -129,8 +131,9 @@ impl<'a> PendingAllocation<'a> {
 
 impl Drop for PendingAllocation<'_> {
     fn drop(&mut self) {
-        self.ids.wanted.fetch_sub(self.size, Ordering::SeqCst);
+        // The lock comes first, because `alloc` takes from the batch as soon as no request is pending.
         let mut batch = self.ids.batch.lock();
+        self.ids.wanted.fetch_sub(self.size, Ordering::SeqCst);
         if !self.keeps_rest && self.ids.wanted.load(Ordering::SeqCst) == 0 {
             *batch = NONE;
         }
@@ -184,6 +187,7 @@ impl AutoId {
             batch: Mutex::new(batch),
             turn: tokio::sync::Mutex::new(()),
             wanted: AtomicU64::new(0),
+            reservations: AtomicU64::new(0),
             reached: AtomicU64::new(0),
             passed: AtomicU64::new(0),
             shared: Default::default(),
@@ -241,6 +245,12 @@ impl AutoIds<'_> {
         }
     }
 
+    /// Makes requests for ids queue up.
+    #[cfg(test)]
+    pub(crate) async fn hold_turn(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.ids.turn.lock().await
+    }
+
     /// Executes the operation with this node's own batch, or in the store.
     async fn apply(&self, operation: IdOperation) -> Result<u64> {
         match operation {
@@ -261,18 +271,30 @@ impl AutoIds<'_> {
     /// Fails with `Exhausted`, `NotFound` or a store error.
     pub(crate) async fn alloc(&self, n: u64, increment: u64, offset: u64) -> Result<u64> {
         let (n, increment) = (n.max(1), increment.max(1));
-        if let Some(first) = self.ids.take(n, increment, offset) {
+        if self.ids.wanted.load(Ordering::SeqCst) == 0
+            && let Some(first) = self.ids.take(n, increment, offset)
+        {
             return Ok(first);
         }
         let size = n.checked_mul(increment).ok_or(Error::Exhausted)?;
+        let earlier_reservations = self.ids.reservations.load(Ordering::SeqCst);
         let waiting = PendingAllocation::new(&self.ids, size, !self.bounds().in_store);
         let _turn = self.ids.turn.lock().await;
+        // Uncached ids must be in order. Those that were reserved before this request began may be lower than an id
+        // that has been used since.
+        if !waiting.keeps_rest && self.ids.reservations.load(Ordering::SeqCst) == earlier_reservations {
+            *self.ids.batch.lock() = NONE;
+        }
         for _ in 0..MAX_ATTEMPTS {
             if let Some(first) = self.ids.take(n, increment, offset) {
                 return Ok(first);
             }
             let bounds = self.bounds();
             let others = waiting.others();
+            if bounds.in_store {
+                *self.ids.batch.lock() = NONE;
+            }
+            self.ids.reservations.fetch_add(1, Ordering::SeqCst);
             let (before, end) = self
                 .advance(move |last| {
                     let end = match bounds.in_store {

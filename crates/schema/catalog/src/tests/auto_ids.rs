@@ -186,6 +186,25 @@ async fn concurrent_id_requests_share_one_reservation() {
 }
 
 #[tokio::test]
+async fn later_request_does_not_take_an_id_that_was_reserved_for_a_waiting_one() {
+    let t = TestStore::new();
+    let nodes = [t.node("late-a").await, t.node("late-b").await];
+    let (id, _) = create_table(&nodes[0], "t").await;
+    nodes[1].refresh().await.unwrap();
+    let next = async |node: usize| nodes[node].alloc_auto_ids(id, 1, 1, 1).await.unwrap();
+    let ids = nodes[0].auto_id(id, Counter::AutoIncrement);
+    let turn = ids.hold_turn().await;
+    let [mut first, mut waiting] = [0; 2].map(|node| Box::pin(next(node)));
+    assert!(futures::poll!(&mut first).is_pending() && futures::poll!(&mut waiting).is_pending());
+    drop(turn);
+    // The first request also reserves an id for the waiting one.
+    first.await;
+    let elsewhere = next(1).await;
+    let (later, _) = tokio::join!(biased; next(0), waiting);
+    assert!(later > elsewhere, "{later} follows {elsewhere}");
+}
+
+#[tokio::test]
 async fn a_table_moved_to_another_database_keeps_its_counter() {
     let t = TestStore::new();
     let node = t.node("moves").await;
