@@ -444,7 +444,7 @@ async fn answer(
     sql: &str,
     watched: TransferProgressSource<'_>,
 ) -> Result<(Option<Row>, u64), String> {
-    // The exit code must report the job's outcome, whatever the server's default is.
+    // The statement must wait even if the global variable is on, because the exit code reports the job's outcome.
     conn.query_drop("SET ilmenite_ddl_async = OFF")
         .await
         .map_err(text)?;

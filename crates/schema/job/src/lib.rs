@@ -1,4 +1,4 @@
-//! Defines what all durable jobs have in common, and the interface through which a crate adds a kind of job.
+//! Defines the types that all durable jobs share, and the interface through which a crate adds a kind of job.
 //!
 //! - `kind`: [`JobKind`], which steps and reverts a job from its typed state.
 //! - `state` and `pauses`: the states of a job, and the record of its pauses.
