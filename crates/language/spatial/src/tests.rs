@@ -1,5 +1,5 @@
 //! Tests the limits and the malformed input that SQL scripts cannot cover. The results of the functions are
-//! tested in the `spatial_*.slt` scripts of `frontend`.
+//! tested in the `spatial_*.slt` scripts of `sql-tests`.
 
 use geo::{Relate, Validation};
 use ilmenite_error::{Error, Result, code};

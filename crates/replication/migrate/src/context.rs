@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ilmenite_alter::{JobOrigin, JobSettings};
+use ilmenite_alter::JobOrigin;
 use ilmenite_auth::UserPrivileges;
 use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::Result;
@@ -47,9 +47,6 @@ pub trait LocalSession: Send {
     async fn query(&mut self, sql: &str) -> Result<LocalRows>;
 
     fn context(&mut self) -> &mut SessionContext;
-
-    /// Returns the settings that a schema change would get in this session.
-    fn job_settings(&self) -> Result<JobSettings>;
 }
 
 /// Opens internal sessions. The `frontend` crate implements it.

@@ -19,6 +19,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_import::{EXTERNAL_SCHEME, ImportReadSettings, RecordSource};
 use ilmenite_parser::{DataFormat, ImportSource, LoadData, LoadTarget};
 use ilmenite_plan::Privilege;
+use ilmenite_session::jobs::job_settings;
 use ilmenite_vars::Scope;
 
 use crate::context::LocalSession;
@@ -170,7 +171,7 @@ fn import_request(
     input: ImportInput,
 ) -> Result<JobRequest> {
     let ObjectName { database, name } = &table.name;
-    let mut settings = session.job_settings()?;
+    let mut settings = job_settings(session.context())?;
     (settings.concurrency, settings.session) = (input.threads, None);
     if run.context.request.follow {
         settings.origin = JobOrigin::InitialCopy;

@@ -1,106 +1,140 @@
-//! Runs a job's phases, retries them after transient errors, and records the errors that end them.
+//! Runs a job's phases as the steps of an `ilmenite_job` driver, and records the errors that end them.
 
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use ilmenite_base::{ErrorClass, RetryPolicy};
-use ilmenite_catalog::OwnerTerm;
-use ilmenite_error::{Error, Result};
+use ilmenite_alter::{DdlError, JobId};
+use ilmenite_base::ErrorClass;
+use ilmenite_boxed_async::boxed_async;
+use ilmenite_error::Result;
+use ilmenite_job::{DriverControl, JobDriver, RunningJob, StepError, StepResult};
 use ilmenite_session::NodeServices;
+use ilmenite_task::RetryStatus;
+use tokio::sync::Notify;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use crate::context::{JobContext, SessionFactory};
-use crate::job::{MigrationJob, Phase, RecopyStep, Severity, refused};
+use crate::job::{MigrationJob, Phase, RecopyStep, Severity, interrupted, refused};
 use crate::run::Run;
-use crate::source_server::{SOURCE_OUTAGE, URL_LOST};
+use crate::source_server::URL_LOST;
 use crate::{copy, follow, one_time, preflight, recopy, records, switch, verification};
 
 /// An attempt that lasts this long has made progress, so its failure starts a new series of retries.
 const PROGRESS_TIME: Duration = Duration::from_secs(120);
-/// The maximum number of failed attempts of one phase, however long each of them lasts.
-const MAX_FAILURES: u32 = 1000;
-/// The delays after the job's own rows could not be read or written.
-const STORE_OUTAGE: RetryPolicy = RetryPolicy::endless(Duration::from_millis(100), Duration::from_secs(5));
+/// The maximum number of such series in one phase.
+const MAX_SERIES: u32 = 1000;
 /// The maximum number of findings that a job stores. The most severe ones come first.
 const MAX_FINDINGS: usize = 500;
 
-pub(crate) fn run(
+/// The driver of one generation of a job.
+pub(crate) struct Runner {
     services: Arc<NodeServices>,
     sessions: Arc<dyn SessionFactory>,
-    term: OwnerTerm,
-    job: MigrationJob,
-) -> BoxFuture<'static, ()> {
-    Box::pin(async move {
-        let mut attempts = STORE_OUTAGE.begin();
-        loop {
-            let driven = async {
-                let url = records::url(&services, job.id).await?;
-                let run = Run {
-                    context: JobContext::new(&services, &sessions, &job, url.as_deref())?,
-                    id: job.id,
-                    generation: job.generation,
-                    term: term.clone(),
-                };
-                if url.is_none() && !job.is_cancelling && !job.request.check_only {
-                    return run
-                        .update(|job| (job.is_stopped, job.error) = (true, Some(URL_LOST.into())))
-                        .await;
-                }
-                drive(&run).await
-            };
-            match driven.await {
-                Ok(()) => return,
-                Err(error) => tracing::warn!(migration = job.id, %error, "cannot update a migration job"),
-            }
-            attempts.wait_for_retry().await;
-        }
-    })
+    ended: Arc<Notify>,
+    generation: u64,
+    run: Option<Arc<Run>>,
+    series: u32,
 }
 
-/// Runs phases until the job needs no runner. Fails only if the job's row cannot be read or written.
-async fn drive(run: &Run) -> Result<()> {
-    let (mut attempts, mut failures) = (SOURCE_OUTAGE.begin(), 0);
-    loop {
-        let job = run.job().await?;
-        if job.generation != run.generation || !job.needs_runner() {
-            return Ok(());
+impl Runner {
+    pub(crate) fn new(
+        services: &Arc<NodeServices>,
+        sessions: &Arc<dyn SessionFactory>,
+        ended: &Arc<Notify>,
+        generation: u64,
+    ) -> Runner {
+        Runner {
+            services: services.clone(),
+            sessions: sessions.clone(),
+            ended: ended.clone(),
+            generation,
+            run: None,
+            series: 0,
         }
+    }
+}
+
+#[boxed_async]
+impl JobDriver for Runner {
+    type Job = (Arc<Run>, MigrationJob);
+
+    async fn load(&mut self, live: &RunningJob) -> ilmenite_alter::Result<Option<Self::Job>> {
+        let job = records::job(&self.services.store, live.id as u64).await?.value;
+        if job.generation != self.generation || !job.needs_runner() {
+            return Ok(None);
+        }
+        if self.run.is_none() {
+            let url = records::url(&self.services, job.id).await?;
+            let run = Run {
+                context: JobContext::new(&self.services, &self.sessions, &job, url.as_deref())?,
+                id: job.id,
+                generation: job.generation,
+                term: live.term.clone(),
+            };
+            if url.is_none() && !job.is_cancelling && !job.request.check_only {
+                run.update(|job| (job.is_stopped, job.error) = (true, Some(URL_LOST.into())))
+                    .await?;
+                return Ok(None);
+            }
+            self.run = Some(Arc::new(run));
+        }
+        Ok(self.run.clone().map(|run| (run, job)))
+    }
+
+    async fn step(
+        &mut self,
+        loaded: &Self::Job,
+        _: &RunningJob,
+        interrupt: &CancellationToken,
+    ) -> StepResult<DriverControl> {
+        let (run, job) = loaded;
         tracing::info!(
             migration = job.id,
             state = job.state(),
             "running a migration phase"
         );
         let began = Instant::now();
-        let outcome = AssertUnwindSafe(phase(run, &job)).catch_unwind().await;
-        let Err(error) = outcome.unwrap_or_else(|_| Err(Error::bug("the migration job panicked"))) else {
-            (attempts, failures) = (SOURCE_OUTAGE.begin(), 0);
-            continue;
-        };
-        failures += 1;
-        if began.elapsed() > PROGRESS_TIME {
-            attempts = SOURCE_OUTAGE.begin();
-        }
-        let may_pass = matches!(error.class(), ErrorClass::Transient | ErrorClass::Cancelled);
-        let delay = attempts
-            .record_failure()
-            .filter(|_| may_pass && failures < MAX_FAILURES);
-        tracing::warn!(
-            migration = job.id,
-            error = error.class().loggable(&error),
-            retries = delay.is_some(),
-            "a migration phase failed"
-        );
-        match delay {
-            Some(delay) => {
-                let activity = format!("retrying after an error: {}", error.message);
-                run.report(activity).await?;
-                tokio::time::sleep(delay).await;
+        let outcome = interrupt.run_until_cancelled(phase(run, job)).await;
+        match outcome.ok_or(StepError::Interrupted)? {
+            Ok(()) => self.series = 0,
+            Err(error) if !matches!(error.class(), ErrorClass::Transient | ErrorClass::Cancelled) => {
+                return Err(DdlError::from(error).into());
             }
-            None => record_failure(run, &job, error.message).await?,
+            Err(error) if began.elapsed() > PROGRESS_TIME && self.series < MAX_SERIES => {
+                tracing::warn!(migration = job.id, %error, "a migration phase failed; continuing it");
+                self.series += 1;
+            }
+            Err(error) => return Err(DdlError::from(interrupted(error.message)).into()),
         }
+        Ok(DriverControl::Next)
+    }
+
+    fn can_fail(&self, _: &Self::Job) -> bool {
+        true
+    }
+
+    async fn show_retry(&self, loaded: &Self::Job, _: &RunningJob, status: RetryStatus) {
+        let activity = format!("retrying after an error: {}", status.error.message);
+        drop(loaded.0.report(activity).await);
+    }
+
+    async fn fail(
+        &self,
+        loaded: &Self::Job,
+        _: &RunningJob,
+        error: DdlError,
+        interrupt: &CancellationToken,
+    ) -> StepResult<()> {
+        let recording = record_failure(&loaded.0, &loaded.1, error.to_string());
+        let recorded = interrupt.run_until_cancelled(recording).await;
+        Ok(recorded.ok_or(StepError::Interrupted)?.map_err(DdlError::from)?)
+    }
+
+    fn on_exit(&self, _: JobId) {
+        self.ended.notify_one();
     }
 }
 

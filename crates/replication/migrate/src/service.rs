@@ -1,4 +1,4 @@
-//! Keeps one runner for each job that has work to do, while this node is the DDL owner.
+//! Starts a runner for each job that has work to do, while this node is the DDL owner.
 //!
 //! The service does not poll. Each statement that changes a job also changes the settings version, which
 //! wakes it.
@@ -7,14 +7,18 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use futures::future::BoxFuture;
+use ilmenite_alter::JobId;
 use ilmenite_catalog::{OwnerService, OwnerTerm, ServiceResult};
+use ilmenite_job::JobEngine;
 use ilmenite_session::NodeServices;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::context::SessionFactory;
+use crate::records;
+use crate::runner::Runner;
+use crate::source_server::SOURCE_OUTAGE;
 use crate::status::metrics;
-use crate::{records, runner};
 
 /// Starts the migration service of a SQL node. Its runners stop when the node ceases to be the owner, which
 /// includes shutdown.
@@ -25,7 +29,9 @@ pub fn start(services: &Arc<NodeServices>, sessions: Arc<dyn SessionFactory>) {
         services: Arc::downgrade(services),
         sessions,
         settings: catalog.settings_changed(),
-        runners: BTreeMap::new(),
+        engine: JobEngine::new("migration", catalog.clone(), SOURCE_OUTAGE, stop.clone()),
+        generations: BTreeMap::new(),
+        runner_ended: Arc::default(),
         publisher: None,
     };
     tokio::spawn(async move { catalog.while_owner("migration", &stop, &mut service).await });
@@ -35,8 +41,10 @@ struct Service {
     services: Weak<NodeServices>,
     sessions: Arc<dyn SessionFactory>,
     settings: watch::Receiver<u64>,
-    /// The runners, by job id and job generation.
-    runners: BTreeMap<(u64, u64), AbortOnDropHandle<()>>,
+    engine: Arc<JobEngine>,
+    /// The generation of each job's latest runner.
+    generations: BTreeMap<JobId, u64>,
+    runner_ended: Arc<Notify>,
     /// The task that updates the metrics.
     publisher: Option<AbortOnDropHandle<()>>,
 }
@@ -51,24 +59,22 @@ impl OwnerService for Service {
             self.publisher = Some(AbortOnDropHandle::new(tokio::spawn(metrics::publish(
                 services.clone(),
             ))));
-            let jobs = records::jobs(&services.store).await?;
-            let mut wanted: BTreeMap<_, _> = jobs
+            for job in records::jobs(&services.store)
+                .await?
                 .into_iter()
                 .map(|row| row.value)
-                .filter(|job| job.needs_runner())
-                .map(|job| ((job.id, job.generation), job))
-                .collect();
-            for (key, runner) in std::mem::take(&mut self.runners) {
-                if wanted.remove(&key).is_some() {
-                    self.runners.insert(key, runner);
-                } else {
-                    cancel(runner).await;
+            {
+                let id = job.id as JobId;
+                match self.engine.running(id) {
+                    Some(live) if self.generations.get(&id) != Some(&job.generation) => live.interrupt(),
+                    None if job.needs_runner() => {
+                        self.generations.insert(id, job.generation);
+                        let runner =
+                            Runner::new(&services, &self.sessions, &self.runner_ended, job.generation);
+                        self.engine.start(id, term, runner);
+                    }
+                    _ => {}
                 }
-            }
-            for (key, job) in wanted {
-                let running = runner::run(services.clone(), self.sessions.clone(), term.clone(), job);
-                self.runners
-                    .insert(key, AbortOnDropHandle::new(tokio::spawn(running)));
             }
             Ok(())
         })
@@ -76,26 +82,23 @@ impl OwnerService for Service {
 
     fn wait(&mut self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            // The sender is in the catalog, which outlives the service.
-            let _ = self.settings.changed().await;
+            tokio::select! {
+                biased;
+                // The sender is in the catalog, which outlives the service.
+                _ = self.settings.changed() => {}
+                () = self.runner_ended.notified() => {}
+            }
         })
     }
 
     fn step_down(&mut self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
+            self.engine.step_down();
             if let Some(publisher) = self.publisher.take() {
-                cancel(publisher).await;
+                publisher.abort();
+                drop(publisher.await);
                 metrics::reset();
-            }
-            while let Some((_, runner)) = self.runners.pop_first() {
-                cancel(runner).await;
             }
         })
     }
-}
-
-/// Cancels a runner and waits for it, so that a job never has two runners on this node.
-async fn cancel(runner: AbortOnDropHandle<()>) {
-    runner.abort();
-    drop(runner.await);
 }

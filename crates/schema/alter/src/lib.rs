@@ -31,7 +31,7 @@ pub use schema::ReversibleChange;
 pub use settings::{ForcePolicy, JobOrigin, JobSettings, VerifyLevel};
 pub use statement::program::{EventChange, ProgramAction, ProgramChange, TriggerPosition};
 pub use statement::properties::InvolvedObject;
-pub use statement::registered::RegisteredJob;
+pub use statement::registered::{JobDescription, RegisteredJob};
 pub use statement::script::{MigrationFile, Script, ScriptRun, ScriptSubject, StepRole};
 pub use statement::undo::UndoTarget;
 pub use statement::{

@@ -3,27 +3,14 @@
 use bytes::Bytes;
 use ilmenite_alter::{JobId, Result};
 use ilmenite_base::json_codec;
+use ilmenite_job::queue::{job_key, prefixed_key, source_key};
 use ilmenite_store::{StoreRef, rows};
 use serde::{Deserialize, Serialize};
 
-pub const JOB_PREFIX: &[u8] = b"i/ddl/job/";
 const STORAGE_PREFIX: &[u8] = b"i/ddl/storage/";
-const SOURCE_PREFIX: &[u8] = b"i/ddl/source/";
-
-pub fn prefixed_key(prefix: &[u8], id: JobId) -> Bytes {
-    [prefix, &(id as u64).to_be_bytes()].concat().into()
-}
-
-pub fn job_key(id: JobId) -> Bytes {
-    prefixed_key(JOB_PREFIX, id)
-}
 
 pub fn storage_key(id: JobId) -> Bytes {
     prefixed_key(STORAGE_PREFIX, id)
-}
-
-pub fn source_key(id: JobId) -> Bytes {
-    prefixed_key(SOURCE_PREFIX, id)
 }
 
 /// Returns the object storage URI of an active job, with its credentials.

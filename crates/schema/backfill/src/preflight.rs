@@ -5,7 +5,7 @@
 //! 1. `planning` turns the statement into *stages*, which check or transform rows with the code that its job
 //!    would use. It puts the transformations of the earlier statements in front of them (`history`), so that
 //!    the stages see the rows as those statements would leave them.
-//! 2. `requests` submits a task, waits for it and removes it.
+//! 2. `requests` submits a task and waits for it.
 //! 3. The task's `scan` step reads the stored rows at the script's snapshot and passes them through the
 //!    stages (`transform`, `checks`, `keys`). It sorts the keys that have to be compared between rows.
 //! 4. The `compare` step merges the keys, and finds duplicates and references without a parent.
@@ -63,7 +63,7 @@ pub type ReadAuthorizer = Box<dyn Fn(&str, &str) -> Result<()> + Send + Sync>;
 
 /// The validation of one script against the rows of one snapshot.
 pub struct RowValidation {
-    requests: Arc<PreflightRequests>,
+    requests: PreflightRequests,
     snapshot: Timestamp,
     authorize: ReadAuthorizer,
     history: RowHistory,
@@ -74,7 +74,7 @@ pub struct RowValidation {
 impl RowValidation {
     /// `schema` is the real schema at `snapshot`.
     pub fn new(
-        requests: Arc<PreflightRequests>,
+        requests: PreflightRequests,
         snapshot: Timestamp,
         schema: Arc<SchemaView>,
         authorize: ReadAuthorizer,

@@ -7,9 +7,9 @@ use futures::future::BoxFuture;
 use ilmenite_alter::{
     DdlError, ForcePolicy, InvolvedObject, JobChange, JobId, JobOutcome, JobRequest, Result,
 };
-use ilmenite_base::{ErrorClass, RetryPolicy};
+use ilmenite_base::RetryPolicy;
 use ilmenite_catalog::{Catalog, Topic};
-use ilmenite_job::UntypedJobKind;
+use ilmenite_job::{JobEngine, UntypedJobKind, queue};
 use ilmenite_store::StoreRef;
 use ilmenite_store::rows::StoredMetadataRow;
 use ilmenite_store::{Check, Transaction, TxnMode};
@@ -27,18 +27,10 @@ use crate::preview::import::{ImportPreview, preview_import};
 use crate::throttle::{BuildThrottler, ThrottleLimits};
 use crate::worker::{Submitter, Worker};
 use ilmenite_backfill::numbering::NumberKind;
-use ilmenite_backfill::preflight::{PreflightKind, PreflightRequests};
+use ilmenite_backfill::preflight::PreflightKind;
 use ilmenite_backfill::shuffle::{ShuffleKind, ShuffleTransport};
 use ilmenite_backfill::validate::ValidateKind;
 use ilmenite_backfill::{Backfill, BackfillKind, FinishKind, ImportRowSample};
-
-/// The retry policy for an ADMIN command whose update of a job row conflicts with a concurrent write.
-const JOB_UPDATE_RETRY: RetryPolicy = RetryPolicy {
-    max_attempts: 50,
-    max_elapsed: Duration::from_secs(60),
-    base_delay: Duration::from_millis(1),
-    max_delay: Duration::from_millis(50),
-};
 
 /// The reason given when a command is rejected because its job is already in the history.
 const ALREADY_FINISHED: &str = "the job has already finished";
@@ -82,10 +74,11 @@ pub struct Ddl {
 
 impl Ddl {
     pub fn start(config: DdlConfig) -> Arc<Ddl> {
+        let stop = CancellationToken::new();
         let worker = Arc::new(Worker {
             throttler: BuildThrottler::new(config.catalog.clone(), config.backfill.config.memory.clone()),
             changed: config.catalog.notifier(Topic::Jobs),
-            preflight: PreflightRequests::new(config.backfill.clone(), config.tasks.clone()),
+            engine: JobEngine::new("ddl", config.catalog.clone(), config.retry, stop.clone()),
             host: Default::default(),
             kinds: Default::default(),
             followed: Default::default(),
@@ -96,11 +89,9 @@ impl Ddl {
             catalog: config.catalog,
             tasks: config.tasks,
             backfill: config.backfill,
-            retry: config.retry,
             poll: config.poll,
             pause_hold: config.pause_hold,
-            stop: CancellationToken::new(),
-            live: Default::default(),
+            stop,
             synced: Default::default(),
             version_lock: Default::default(),
         });
@@ -109,7 +100,6 @@ impl Ddl {
         let (backfill, tasks) = (worker.backfill.clone(), worker.tasks.clone());
         let maintenance = async move { backfill.inboxes.run_maintenance(&tasks).await };
         tokio::spawn(worker.stop.clone().run_until_cancelled_owned(maintenance));
-        tokio::spawn(worker.preflight.clone().run_sweeper(worker.stop.clone()));
         Arc::new(Ddl {
             worker,
             undo_checks: Mutex::default(),
@@ -127,17 +117,9 @@ impl Ddl {
         self.worker.throttler.set_limits(limits);
     }
 
-    /// Stops working on jobs and waits up to `timeout` for running steps. Each job's progress is in the
-    /// store, so the next owner can resume it.
+    /// Stops working on jobs and waits up to `timeout` for running steps.
     pub async fn shutdown(&self, timeout: Duration) {
-        self.worker.stop.cancel();
-        let deadline = tokio::time::Instant::now() + timeout;
-        while !self.worker.live.lock().is_empty() && tokio::time::Instant::now() < deadline {
-            for live in self.worker.live.lock().values() {
-                live.interrupt();
-            }
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        self.worker.engine.shutdown(timeout).await;
     }
 
     /// Registers the transport that sends index entries to other nodes, which enables the shuffle between
@@ -319,31 +301,18 @@ impl Ddl {
 
     async fn pause_each(&self, ids: &[JobId]) -> Vec<(JobId, Result<()>)> {
         let is_applied = |state| matches!(state, JobState::Pausing | JobState::Paused);
-        const PAUSED_BY_COMMAND: &str = "paused by ADMIN PAUSE DDL JOBS";
         let finished_error = |id| DdlError::CannotPause {
             id,
             reason: ALREADY_FINISHED.into(),
         };
-        self.update_jobs(ids, finished_error, is_applied, |job| match job.state {
-            JobState::Paused if job.goes_on_at_ms > 0 => {
-                job.goes_on_at_ms = 0;
-                job.pause_reason = PAUSED_BY_COMMAND.into();
-                Ok(())
+        self.update_jobs(ids, finished_error, is_applied, |job| {
+            if job.stage == JobStage::Postponed && !is_applied(job.state) {
+                let reason =
+                    "the build has finished and the job is waiting for ADMIN COMPLETE DDL JOBS".into();
+                return Err(DdlError::CannotPause { id: job.id, reason });
             }
-            JobState::Paused | JobState::Pausing => Err(DdlError::AlreadyPaused { id: job.id }),
-            _ if job.stage == JobStage::Postponed => Err(DdlError::CannotPause {
-                id: job.id,
-                reason: "the build has finished and the job is waiting for ADMIN COMPLETE DDL JOBS".into(),
-            }),
-            JobState::Queueing | JobState::Running if job.rollback() != Rollback::Impossible => {
-                job.state = JobState::Pausing;
-                job.pause_reason = PAUSED_BY_COMMAND.into();
-                Ok(())
-            }
-            state => Err(DdlError::CannotPause {
-                id: job.id,
-                reason: format!("state is {}", state.as_str()),
-            }),
+            let can_roll_back = job.rollback() != Rollback::Impossible;
+            job.pause(can_roll_back)
         })
         .await
     }
@@ -365,17 +334,10 @@ impl Ddl {
             id,
             reason: ALREADY_FINISHED.into(),
         };
-        self.update_jobs(ids, finished_error, is_applied, |job| match job.state {
-            JobState::Paused => {
-                job.resume(now);
-                // An explicit resume overrides the job's time window.
-                job.reorg.window.clear();
-                Ok(())
-            }
-            state => Err(DdlError::CannotResume {
-                id: job.id,
-                reason: format!("state is {}", state.as_str()),
-            }),
+        self.update_jobs(ids, finished_error, is_applied, |job| {
+            // An explicit resume overrides the job's time window.
+            job.reorg.window.clear();
+            job.resume(now)
         })
         .await
     }
@@ -474,53 +436,11 @@ impl Ddl {
     ) -> Vec<(JobId, Result<()>)> {
         let mut results = Vec::with_capacity(ids.len());
         for &id in ids {
-            results.push((id, self.update_job(id, finished_error, &is_applied, &edit).await));
+            let updated = queue::update(&self.worker.catalog, id, finished_error, &is_applied, &edit);
+            results.push((id, updated.await));
             self.worker.interrupt(id);
         }
         results
-    }
-
-    /// Applies `edit` to a job's row, and retries on conflicts. A write that failed with a transient error
-    /// may still have committed, so `is_applied` tests whether the job's state already reflects the edit.
-    /// `finished_error` builds the error for a finished job.
-    async fn update_job(
-        &self,
-        id: JobId,
-        finished_error: fn(JobId) -> DdlError,
-        is_applied: &impl Fn(JobState) -> bool,
-        edit: &impl Fn(&mut Job) -> Result<()>,
-    ) -> Result<()> {
-        let mut attempts = JOB_UPDATE_RETRY.begin();
-        let mut failure: Option<DdlError> = None;
-        loop {
-            let Some(stored) = self.worker.rows.job(id).await? else {
-                return match self.worker.rows.history(id).await? {
-                    Some(job) if failure.is_some() && is_applied(job.state) => Ok(()),
-                    Some(_) => Err(finished_error(id)),
-                    None => Err(DdlError::JobNotFound { id }),
-                };
-            };
-            if failure.is_some() && is_applied(stored.value.state) {
-                return Ok(());
-            }
-            let mut next = stored.value.clone();
-            edit(&mut next)?;
-            let options = self.worker.catalog.commit_options()?;
-            match self.worker.rows.replace(&stored, &next, options).await {
-                Ok(true) => return Ok(()),
-                Ok(false) => {}
-                Err(error) if error.class() == ErrorClass::Transient => failure = Some(error),
-                Err(error) => return Err(error),
-            }
-            if !attempts.wait_for_retry().await {
-                return Err(failure.unwrap_or_else(|| DdlError::Internal {
-                    class: ErrorClass::Transient,
-                    message: format!(
-                        "cannot update job {id} because of repeated concurrent updates; try again"
-                    ),
-                }));
-            }
-        }
     }
 }
 

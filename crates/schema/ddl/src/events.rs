@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ilmenite_alter::{JobId, Result};
+use ilmenite_job::{EVENT_PREFIX, EventKind, JobEvent};
 use ilmenite_store::rows::{self, ConditionalWrite};
 use ilmenite_store::{KeyRange, ScanOptions, Transaction, TxnMode};
 
 use crate::ddl::Ddl;
-use crate::job::{EVENT_PREFIX, EventKind, JobEvent};
 
 /// The maximum number of events read at a time.
 const BATCH_EVENTS: usize = 64;
@@ -62,7 +62,7 @@ impl Ddl {
             found.insert((row.job_id, EventKind::Blocked), reason);
         }
         if let Some(reason) = self.worker.throttler.reason().await {
-            let live = self.worker.live.lock();
+            let live = self.worker.engine.all_running();
             let builds = live
                 .keys()
                 .filter_map(|id| job(*id))

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::ddl::Ddl;
-use crate::job::{Job, JobList, JobRecord, history_key, samples_key};
+use crate::job::{DecodedJob, Job, JobList, history_key, samples_key};
 
 /// The interval at which a node checks whether it must prune the history.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -126,7 +126,7 @@ impl Ddl {
             limit: PAGE_JOBS,
             ..ScanOptions::default()
         };
-        let page = rows::scan_at::<JobRecord>(store, range.clone(), now, options).await?;
+        let page = rows::scan_at::<DecodedJob>(store, range.clone(), now, options).await?;
         let next = page.get(PAGE_JOBS - 1).map(|last| [&last.key[..], &[0]].concat());
         // A record that cannot be decoded stays, because its undo window is unknown.
         let page = JobList::from_iter(page).jobs;

@@ -2,7 +2,6 @@
 //! store.
 
 mod cost;
-mod event;
 mod kind;
 mod plan;
 mod row_copy;
@@ -15,24 +14,24 @@ mod unreadable;
 
 pub(crate) use cost::BUILD_STEPS;
 pub use cost::BuildCost;
-pub(crate) use event::EVENT_PREFIX;
-pub use event::{EventKind, JobEvent};
-pub use ilmenite_job::JobState;
+pub(crate) use ilmenite_job::queue::{history_key, job_key, source_key};
+pub use ilmenite_job::{EventKind, JobEvent, JobState};
 pub use kind::JobType;
 pub use plan::{ChangeWorkKind, JobPlan};
 pub(crate) use plan::{Rollback, StageJump};
 pub(crate) use scheduling::SLOTS;
 pub use stage::JobStage;
 
+use std::ops::{Deref, DerefMut};
+
 use ilmenite_alter::schema::SubJob;
 use ilmenite_alter::{
-    Conflict, DdlError, DdlStatement, ForcePolicy, InvolvedObject, JobId, JobOrigin, JobSettings, JobWarning,
+    Conflict, DdlError, DdlStatement, ForcePolicy, InvolvedObject, JobId, JobOrigin, JobSettings,
     RegisteredJob,
 };
 use ilmenite_catalog::{SchemaId, SchemaState, SchemaVersion, SessionId, TableId, TableInfo};
-use ilmenite_job::PauseHistory;
+use ilmenite_job::JobRecord;
 use ilmenite_store::Timestamp;
-use ilmenite_task::RetryStatus;
 use serde::{Deserialize, Serialize};
 
 use crate::window::BuildWindow;
@@ -41,10 +40,10 @@ use row_copy::RowCopy;
 pub use rows::DeleteRange;
 pub(crate) use rows::{
     DroppedTable, JobStore, ObjectSweep, SAMPLES_PREFIX, delete_range_job, delete_range_key, dropped_key,
-    history_key, index_ranges, job_key, samples_key, source_key, storage_key, sweep_key,
+    index_ranges, samples_key, storage_key, sweep_key,
 };
 pub(crate) use undo_record::UndoRecord;
-pub(crate) use unreadable::{JobList, JobRecord, UnreadableJob};
+pub(crate) use unreadable::{DecodedJob, JobList, UnreadableJob};
 
 /// The settings and counters of a job's index build.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -71,13 +70,13 @@ pub struct ReorgMeta {
     pub ingested: u64,
 }
 
-/// The durable record of a schema change, from submission until it is archived in the history.
+/// The row of a job in the DDL queue: the record that every job has, and the state of its schema change.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Job {
-    pub id: JobId,
+    #[serde(flatten)]
+    pub record: JobRecord,
     #[serde(rename = "type")]
     pub kind: JobType,
-    pub state: JobState,
     #[serde(default)]
     pub plan: JobPlan,
     pub stage: JobStage,
@@ -99,17 +98,11 @@ pub struct Job {
     /// serially.
     #[serde(rename = "involving_schema_info")]
     pub involving: Vec<InvolvedObject>,
-    pub query: String,
     /// The session settings with which `query` is translated again when the job starts, as opaque text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub session_settings: Option<String>,
     #[serde(rename = "reorg_meta", default)]
     pub reorg: ReorgMeta,
-    #[serde(rename = "warning", default)]
-    pub warnings: Vec<JobWarning>,
-    /// The error that caused the job's rollback.
-    #[serde(rename = "err", default)]
-    pub error: Option<DdlError>,
     /// The shadow table that an import fills and that will replace the existing table.
     #[serde(rename = "successor", default, skip_serializing_if = "Option::is_none")]
     pub shadow_table: Option<Box<TableInfo>>,
@@ -119,13 +112,6 @@ pub struct Job {
     pub leaves_key: bool,
     #[serde(default, skip_serializing_if = "RowCopy::is_unused")]
     pub(crate) row_copy: RowCopy,
-    /// The last error of the current step, and the time of the next attempt.
-    #[serde(default)]
-    pub retry: Option<RetryStatus>,
-    #[serde(rename = "err_count", default)]
-    pub error_count: u32,
-    #[serde(default)]
-    pub row_count: u64,
     /// The cost estimated when the build started. `taken` is the measured cost.
     #[serde(default)]
     pub estimated: Option<BuildCost>,
@@ -145,13 +131,6 @@ pub struct Job {
     /// taken or was released.
     #[serde(rename = "snapshot_ver", default)]
     pub snapshot: Timestamp,
-    /// The time of submission.
-    pub start_ts: Timestamp,
-    /// The time of the first step.
-    #[serde(default)]
-    pub real_start_ts: Timestamp,
-    #[serde(rename = "finish_ts", default)]
-    pub end_ts: Timestamp,
     /// The last schema version that this job wrote. A new owner waits until all nodes have this version
     /// before it continues the job.
     #[serde(default)]
@@ -178,9 +157,6 @@ pub struct Job {
     /// The session that submitted the job.
     #[serde(default)]
     pub session: Option<SessionId>,
-    /// The client that submitted the job, as `user@host`. Empty if the server submitted it.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub submitted_by: String,
     /// The highest p99 statement latency of any node at submission, in microseconds. It is recorded only for
     /// a job that may build, and only if statements were running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -214,29 +190,10 @@ pub struct Job {
     /// The dropped or truncated partitions whose entries must still be removed from global indexes.
     #[serde(rename = "gone_partitions", default)]
     pub removed_partitions: Vec<TableId>,
-    /// Whether the waiting client may be answered before the job finishes. It is set when the outcome is
-    /// certain but open transactions delay the remaining steps, and when the job starts waiting for
-    /// `ADMIN COMPLETE DDL JOBS`.
-    #[serde(rename = "told", default)]
-    pub is_outcome_ready: bool,
-    #[serde(default)]
-    pub pause_reason: String,
-    #[serde(default)]
-    pub paused_ts: Timestamp,
-    /// The most recent completed pauses, which are excluded when the job's speed is computed.
-    #[serde(default, skip_serializing_if = "PauseHistory::is_empty")]
-    pub(crate) pauses: PauseHistory,
-    /// The time at which a paused job resumes automatically, in Unix milliseconds on the store's clock. 0
-    /// means that it must be resumed manually.
-    #[serde(default)]
-    pub goes_on_at_ms: u64,
     /// Whether a change that scans or writes rows stays invisible until `ADMIN COMPLETE DDL JOBS`
     /// (`ilmenite_ddl_postpone_publish`).
     #[serde(default)]
     pub postpones: bool,
-    /// Whether the job's events are sent to a webhook.
-    #[serde(default)]
-    pub announces: bool,
     /// The length of the undo window, in seconds (from `ilmenite_ddl_undo_hours`).
     #[serde(default)]
     pub undo_seconds: u64,
@@ -264,12 +221,23 @@ pub struct Job {
     /// diagnosis.
     #[serde(default)]
     pub conflicts: Vec<Conflict>,
-    /// The script job or registered job that has submitted this job.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub parent: Option<JobId>,
     /// The first of the rows that a script job's rollback or undo has left alone.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub skipped_rows: Vec<crate::script::SkippedRow>,
+}
+
+impl Deref for Job {
+    type Target = JobRecord;
+
+    fn deref(&self) -> &JobRecord {
+        &self.record
+    }
+}
+
+impl DerefMut for Job {
+    fn deref_mut(&mut self) -> &mut JobRecord {
+        &mut self.record
+    }
 }
 
 fn default_max_block_ms() -> u64 {
@@ -307,9 +275,11 @@ impl Job {
         let announces = settings.announces && !statement.changes_only_locks();
         let force = settings.force.clone().filter(|_| !statement.changes_only_locks());
         Job {
-            id,
+            record: JobRecord {
+                announces,
+                ..JobRecord::new(id, query, settings, now)
+            },
             kind: JobType::from_statement(&statement),
-            state: JobState::Queueing,
             plan: JobPlan::default(),
             stage: JobStage::Begin,
             stage_repetition: 0,
@@ -321,7 +291,6 @@ impl Job {
             statement,
             subjobs: Vec::new(),
             involving,
-            query,
             session_settings: settings.session_settings.clone(),
             reorg: ReorgMeta {
                 concurrency: settings.concurrency,
@@ -336,23 +305,15 @@ impl Job {
                 round: 0,
                 ingested: 0,
             },
-            warnings: Vec::new(),
-            error: None,
             shadow_table: None,
             leaves_key: false,
             row_copy: RowCopy::default(),
-            retry: None,
-            error_count: 0,
-            row_count: 0,
             estimated: None,
             actual_cost: None,
             layout: None,
             trained: Vec::new(),
             verified: Vec::new(),
             snapshot: Timestamp::ZERO,
-            start_ts: now,
-            real_start_ts: Timestamp::ZERO,
-            end_ts: Timestamp::ZERO,
             last_schema_version: 0,
             changed_tables: Vec::new(),
             skip_wait: false,
@@ -361,7 +322,6 @@ impl Job {
             block_ceiling_ms: settings.block_ceiling_ms,
             force,
             session: settings.session.clone(),
-            submitted_by: settings.submitted_by.clone(),
             baseline_p99_micros: None,
             by_administrator: settings.by_administrator,
             origin: settings.origin,
@@ -373,13 +333,7 @@ impl Job {
             forbids_zero_dates: settings.forbids_zero_dates,
             delete_ranges: 0,
             removed_partitions: Vec::new(),
-            is_outcome_ready: false,
-            pause_reason: String::new(),
-            paused_ts: Timestamp::ZERO,
-            pauses: PauseHistory::default(),
-            goes_on_at_ms: 0,
             postpones,
-            announces,
             undo_seconds: settings.undo_seconds,
             undo: None,
             undo_target: settings.undoes.clone(),
@@ -388,7 +342,6 @@ impl Job {
             retained_tables: Vec::new(),
             hidden_children: Vec::new(),
             conflicts: Vec::new(),
-            parent: None,
             skipped_rows: Vec::new(),
         }
     }
@@ -524,26 +477,10 @@ impl Job {
 
     /// Asks the driver to roll the job back. The job then ends with `error`, or as cancelled.
     pub(crate) fn request_cancellation(&mut self, error: Option<DdlError>) -> ilmenite_alter::Result<()> {
-        let is_stopping = matches!(self.state, JobState::Cancelling | JobState::RollingBack);
-        if is_stopping || self.rollback() == Rollback::Impossible {
-            return Err(DdlError::CannotCancel { id: self.id });
-        }
-        self.is_outcome_ready &= !self.is_postponed();
-        self.state = JobState::Cancelling;
-        self.error = self.error.take().or(error);
-        self.pause_reason.clear();
+        let (can_roll_back, is_postponed) = (self.rollback() != Rollback::Impossible, self.is_postponed());
+        self.record.cancel(can_roll_back, error)?;
+        self.is_outcome_ready &= !is_postponed;
         Ok(())
-    }
-
-    /// Resumes a paused job by queueing it again.
-    pub(crate) fn resume(&mut self, now: Timestamp) {
-        self.state = JobState::Queueing;
-        self.pause_reason.clear();
-        if self.paused_ts != Timestamp::ZERO {
-            self.pauses.add(self.paused_ts.millis()..now.millis());
-        }
-        self.paused_ts = Timestamp::ZERO;
-        self.goes_on_at_ms = 0;
     }
 
     /// Starts pausing the job if it is outside its time window, and returns whether it did.

@@ -1,5 +1,5 @@
-//! Runs schema changes as durable DDL jobs: the job queue, the owner's state machine, online ADD INDEX (built
-//! on the `backfill` crate), verification and rollback.
+//! Runs schema changes as durable jobs of `ilmenite_job`: their order in the queue, their stages, online ADD INDEX
+//! (built on the `backfill` crate), verification and rollback.
 //!
 //! - `ddl`, `view`: the public API, which submits, controls and lists jobs.
 //! - `job`: the durable record of one schema change. `credentials` renews the credentials in its URIs.

@@ -13,7 +13,9 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use ilmenite_alter::{AlterAction, DdlStatement, JobRequest, JobSettings, JobWarning, Result};
-use ilmenite_backfill::preflight::{PlannedChange, ReadAuthorizer, RowValidation, ValidationOutcome};
+use ilmenite_backfill::preflight::{
+    PlannedChange, PreflightRequests, ReadAuthorizer, RowValidation, ValidationOutcome,
+};
 use ilmenite_catalog::{LockMode, Meta, SchemaView, TableId, TableInfo};
 use ilmenite_error::Error;
 use ilmenite_store::cluster_version::SCRIPT_JOBS;
@@ -79,10 +81,13 @@ impl Simulation {
 
     /// Makes `apply` also fail for a change that the existing rows would fail. Call this before the first change.
     pub fn validate_rows(&mut self, authorize: ReadAuthorizer) {
-        let (requests, snapshot) = (self.worker.preflight.clone(), self.txn.start_ts());
+        let requests = PreflightRequests {
+            engine: self.worker.backfill.clone(),
+            tasks: self.worker.tasks.clone(),
+        };
         self.validation = Some(RowValidation::new(
             requests,
-            snapshot,
+            self.txn.start_ts(),
             self.stored.clone(),
             authorize,
         ));

@@ -10,7 +10,7 @@ use ilmenite_store::rows::{self, StoredMetadataRow};
 use ilmenite_store::{KeyRange, ScanOptions};
 
 use crate::ddl::Ddl;
-use crate::job::{Job, JobList, JobRecord, history_key};
+use crate::job::{DecodedJob, Job, JobList, history_key};
 use crate::worker::Worker;
 
 /// The least time for which a job keeps values, so that it can be diagnosed even if undo is disabled.
@@ -82,7 +82,7 @@ impl Worker {
         };
         loop {
             let range = KeyRange::new(start, history_key(JobId::MAX));
-            let page = rows::scan::<JobRecord>(&self.store, range, options).await?;
+            let page = rows::scan::<DecodedJob>(&self.store, range, options).await?;
             let next = page.get(PAGE_JOBS - 1).map(|last| [&last.key[..], &[0]].concat());
             for stored in JobList::from_iter(page).jobs {
                 let mut erased = stored.value.clone();
@@ -120,11 +120,7 @@ impl Worker {
 
     async fn erase_values(&self, jobs: Vec<Erasure>) -> Result<()> {
         for (stored, erased) in jobs {
-            if !self
-                .rows
-                .replace(&stored, &erased, self.catalog.commit_options()?)
-                .await?
-            {
+            if !ilmenite_job::queue::replace(&self.catalog, &stored, &erased).await? {
                 return Err(DdlError::Internal {
                     class: ErrorClass::Transient,
                     message: format!(

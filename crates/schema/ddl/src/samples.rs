@@ -160,9 +160,8 @@ impl Ddl {
     }
 
     async fn sample(&self, last: &ProgressSnapshot) -> Result<ProgressSnapshot> {
-        let ids: Vec<JobId> = self.worker.live.lock().keys().copied().collect();
         let mut measurements = ProgressSnapshot::new();
-        for job_id in ids {
+        for job_id in self.worker.engine.all_running().into_keys() {
             if let Some(mut skipped) = last.get(&job_id).filter(|last| last.passes_to_skip > 0).cloned() {
                 skipped.passes_to_skip -= 1;
                 measurements.insert(job_id, skipped);

@@ -183,12 +183,7 @@ impl Ddl {
 
     /// Returns a job's complete stored record, which contains no credentials.
     pub fn job_details(&self, id: JobId) -> BoxFuture<'_, Result<Option<Job>>> {
-        Box::pin(async move {
-            match self.worker.rows.job(id).await? {
-                Some(stored) => Ok(Some(stored.value)),
-                None => self.worker.rows.history(id).await,
-            }
-        })
+        Box::pin(ilmenite_job::queue::find(&self.worker.store, id))
     }
 
     /// Returns the jobs that are not in the history yet.
@@ -216,12 +211,9 @@ impl Ddl {
                         .map(|(job_id, blocker)| BlockerRow { job_id, blocker }),
                 );
             }
-            for (&job_id, live) in self.worker.live.lock().iter() {
-                let status = live.status.lock();
-                rows.extend(status.blockers.iter().map(|b| BlockerRow {
-                    job_id,
-                    blocker: b.clone(),
-                }));
+            for (job_id, live) in self.worker.engine.all_running() {
+                let blockers = live.status.lock().blockers.clone();
+                rows.extend(blockers.into_iter().map(|blocker| BlockerRow { job_id, blocker }));
             }
             let view = self.worker.catalog.view();
             if !rows.is_empty() || view.locks().next().is_some() {
@@ -365,6 +357,8 @@ impl Ddl {
             }
             _ => None,
         };
+        let live = self.worker.engine.running(job.id);
+        let counted = live.map_or(0, |live| live.status.lock().rows);
         let time = |ts: Timestamp| (ts != Timestamp::ZERO).then_some(ts);
         let parent = JobRow {
             job_id: job.id,
@@ -374,7 +368,7 @@ impl Ddl {
             schema_state: job.schema_state.as_str().to_owned(),
             schema_id: job.schema_id,
             table_id: job.table_id,
-            row_count: progress.as_ref().map_or(0, |p| p.rows).max(job.row_count),
+            row_count: progress.as_ref().map_or(counted, |p| p.rows).max(job.row_count),
             create_time: job.start_ts,
             start_time: time(job.real_start_ts),
             end_time: time(job.end_ts),
@@ -403,7 +397,7 @@ impl Ddl {
             submitted_by: job.submitted_by.clone(),
             blocked_by_jobs: wait.jobs,
             baseline_p99_micros: job.baseline_p99_micros,
-            pauses: pauses(job),
+            pauses: job.pause_intervals(),
             missing_node,
         };
         let child_rows = subjob_rows(job, &parent);
@@ -491,14 +485,6 @@ impl Ddl {
             "can be recovered for {left}, {retained} about {kib} KiB"
         )))
     }
-}
-
-fn pauses(job: &Job) -> Vec<(u64, Option<u64>)> {
-    let millis = |ts: Timestamp| (ts != Timestamp::ZERO).then(|| ts.millis());
-    // A job that is cancelled while paused is never resumed, so its last pause ends with the job.
-    let last = millis(job.paused_ts).map(|start| (start, millis(job.end_ts)));
-    let resumed = job.pauses.intervals().iter();
-    resumed.map(|ms| (ms.start, Some(ms.end))).chain(last).collect()
 }
 
 fn subjob_rows(job: &Job, parent: &JobRow) -> Vec<JobRow> {

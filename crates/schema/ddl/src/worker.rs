@@ -1,4 +1,4 @@
-//! Runs DDL jobs on the owner node, advancing each job step by step until it moves to the history.
+//! Dispatches the jobs of the DDL queue on the owner node. `ilmenite_job` then runs the `driver` of each.
 //!
 //! Jobs on the same table or database run in id order, and jobs on different tables run concurrently. Each
 //! step is one transaction (see `step`), which commits only if the owner's term is still valid and the job's
@@ -7,6 +7,7 @@
 //!
 //! Notifications wake the worker, and polling is the fallback for changes made on other nodes.
 
+mod action;
 mod actual_cost;
 mod alter;
 pub(crate) mod binary_log;
@@ -29,7 +30,6 @@ mod locks;
 mod new_foreign_keys;
 mod numbering;
 mod object_recovery;
-mod outcome;
 mod partitions;
 mod postpone;
 mod program_recovery;
@@ -53,17 +53,16 @@ mod undo_retry;
 mod validate;
 mod vector_models;
 mod version_wait;
-mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use ilmenite_alter::{DdlError, DdlStatement, ForcePolicy, JobId, JobOrigin, Result};
-use ilmenite_base::{Notifier, RetryPolicy, Subscription};
+use ilmenite_alter::{DdlError, DdlStatement, JobId, JobOrigin, JobOutcome, Result};
+use ilmenite_base::{Notifier, Subscription};
 use ilmenite_catalog::{Catalog, OwnerService, OwnerTerm, ServiceResult, TableId, Topic};
-use ilmenite_job::UntypedJobKind;
+use ilmenite_job::{JobEngine, UntypedJobKind, queue};
 use ilmenite_store::rows::StoredMetadataRow;
 use ilmenite_store::{StoreRef, Timestamp};
 use ilmenite_task::Tasks;
@@ -83,7 +82,6 @@ pub(crate) struct Worker {
     pub catalog: Arc<Catalog>,
     pub tasks: Arc<Tasks>,
     pub backfill: Arc<ilmenite_backfill::Backfill>,
-    pub preflight: Arc<ilmenite_backfill::preflight::PreflightRequests>,
     pub throttler: Arc<crate::throttle::BuildThrottler>,
     /// The node's SQL layer, which starts after the worker.
     pub host: SetOnce<Arc<dyn JobHost>>,
@@ -91,7 +89,7 @@ pub(crate) struct Worker {
     pub kinds: SetOnce<Vec<Arc<dyn UntypedJobKind>>>,
     pub followed: Mutex<Option<Arc<dyn FollowedTables>>>,
     pub rows: JobStore,
-    pub retry: RetryPolicy,
+    pub engine: Arc<JobEngine>,
     pub poll: Duration,
     /// How long a paused build retains its snapshot and the garbage collection hold on it.
     pub pause_hold: Duration,
@@ -102,8 +100,6 @@ pub(crate) struct Worker {
     /// The ids of the jobs and dropped tables that may have key ranges scheduled for deletion.
     pub to_reap: Mutex<BTreeSet<JobId>>,
     pub stop: CancellationToken,
-    /// The jobs that this node is currently driving.
-    pub live: Mutex<BTreeMap<JobId, Arc<RunningJob>>>,
     /// The version (`update_ts`) of each table that all nodes are known to have loaded.
     pub synced: Mutex<BTreeMap<TableId, u64>>,
     /// Serializes the steps of different jobs. Schema versions are allocated one at a time, so concurrent
@@ -111,50 +107,7 @@ pub(crate) struct Worker {
     pub version_lock: tokio::sync::Mutex<()>,
 }
 
-/// The in-memory handle of a job that this node is driving.
-#[derive(Default)]
-pub(crate) struct RunningJob {
-    interrupt: Mutex<CancellationToken>,
-    pub status: Mutex<RunningJobStatus>,
-}
-
-/// The transient status of a job, known only to the node that drives it.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct RunningJobStatus {
-    /// The job state that the driver last read from the job's row.
-    pub seen: JobState,
-    pub seen_force: Option<ForcePolicy>,
-    /// The transactions and nodes that the job is waiting for.
-    pub blockers: Vec<ilmenite_catalog::Blocker>,
-}
-
-impl RunningJob {
-    /// Interrupts the driver's current wait, so that it reads the job's row again.
-    pub(crate) fn interrupt(&self) {
-        self.interrupt.lock().cancel();
-    }
-
-    /// Returns whether a transaction blocks the job. An unresponsive node does not count, because the wait for it
-    /// ends when its lease expires.
-    fn waits_for_transaction(&self) -> bool {
-        self.status
-            .lock()
-            .blockers
-            .iter()
-            .any(|blocker| blocker.connection_id != 0)
-    }
-
-    /// Returns a fresh interrupt token for the driver's next iteration. It must be called before the job's
-    /// row is read, so that no interrupt is missed.
-    fn arm(&self) -> CancellationToken {
-        let token = CancellationToken::new();
-        *self.interrupt.lock() = token.clone();
-        token
-    }
-}
-
-/// The service that starts the jobs' drivers. It need not stop them, because a driver checks the term before
-/// each step.
+/// The service that starts the jobs' drivers.
 struct Dispatcher {
     worker: Arc<Worker>,
     changed: Subscription,
@@ -172,6 +125,7 @@ impl OwnerService for Dispatcher {
     }
 
     fn step_down(&mut self) -> BoxFuture<'_, ()> {
+        self.worker.engine.step_down();
         self.stalls.update(&self.worker, &JobList::default());
         Box::pin(async {})
     }
@@ -206,10 +160,31 @@ impl Worker {
     }
 
     pub(crate) fn interrupt(&self, id: JobId) {
-        if let Some(live) = self.live.lock().get(&id) {
+        if let Some(live) = self.engine.running(id) {
             live.interrupt();
         }
         self.notify();
+    }
+
+    /// Implements `Ddl::wait`.
+    pub(crate) async fn wait_for_outcome(&self, id: JobId, cancel: &CancellationToken) -> Result<JobOutcome> {
+        let job: Job = tokio::select! {
+            biased;
+            job = queue::wait_for_outcome(&self.catalog, id, self.poll) => job?,
+            () = cancel.cancelled() => return Err(DdlError::Detached { id }),
+            () = self.stop.cancelled() => return Err(DdlError::Detached { id }),
+        };
+        match &job.error {
+            Some(error) if job.state != JobState::Synced => Err(error.clone()),
+            _ => Ok(JobOutcome {
+                job_id: id,
+                has_warnings: job.undoes().is_some()
+                    || job.statement.script().is_some()
+                    || job.statement.registered().is_some(),
+                schema_version: job.last_schema_version,
+                warnings: job.record.warnings,
+            }),
+        }
     }
 
     /// Dispatches jobs whenever this node is the owner, until the worker stops.
@@ -227,7 +202,7 @@ impl Worker {
     /// Starts every job that is ready to run.
     async fn dispatch(self: &Arc<Self>, term: &OwnerTerm, active: &JobList) -> Result<()> {
         let JobList { jobs, unreadable } = active;
-        let mut running: BTreeSet<JobId> = self.live.lock().keys().copied().collect();
+        let mut running: BTreeSet<JobId> = self.engine.all_running().into_keys().collect();
         // Fetching a timestamp costs a request to the store, so it is skipped if every job is running and has
         // no time window.
         let has_no_window = |job: &Job| running.contains(&job.id) && job.reorg.window.is_empty();
@@ -238,24 +213,14 @@ impl Worker {
         for stored in jobs {
             let job = &stored.value;
             if running.contains(&job.id) {
-                // The cancel or pause command may have come from another node. The driver is interrupted only
-                // once, so that it can still back off between retries while it carries out the command.
-                if matches!(job.state, JobState::Cancelling | JobState::Pausing) {
-                    self.interrupt_unless_seen(job.id, job.state);
-                } else if let Some(live) = self.live.lock().get(&job.id)
-                    && (job.waits_for_window(now).is_some() || live.status.lock().seen_force != job.force)
-                {
-                    live.interrupt();
-                }
+                self.interrupt_if_outdated(job, now);
                 continue;
             }
             if job.state == JobState::Paused && job.goes_on_at_ms > 0 && job.goes_on_at_ms <= now.millis() {
                 let mut next = job.clone();
-                next.resume(now);
+                next.resume(now)?;
                 // If the row was changed concurrently, the next dispatch sees the change.
-                self.rows
-                    .replace(stored, &next, self.catalog.commit_options()?)
-                    .await?;
+                queue::replace(&self.catalog, stored, &next).await?;
                 self.notify();
                 continue;
             }
@@ -291,7 +256,7 @@ impl Worker {
                 }
             }
             running.insert(job.id);
-            self.start(job.id, term.clone(), is_unstarted);
+            self.start_driver(job.id, term, is_unstarted);
         }
         Ok(())
     }
@@ -299,9 +264,8 @@ impl Worker {
     /// Returns whether a job that this node drives is waiting for a transaction. Such a job uses no resources, so
     /// it does not count towards the limits on concurrent jobs.
     fn is_blocked(&self, id: JobId) -> bool {
-        self.live
-            .lock()
-            .get(&id)
+        self.engine
+            .running(id)
             .is_some_and(|live| live.waits_for_transaction())
     }
 
@@ -311,17 +275,25 @@ impl Worker {
         let mut next = stored.value.clone();
         next.state = JobState::Cancelling;
         next.error = Some(DdlError::LockWaitTimeout);
-        let options = self.catalog.commit_options()?;
         // If the row was changed concurrently, the next dispatch sees the change.
-        self.rows.replace(stored, &next, options).await?;
+        queue::replace(&self.catalog, stored, &next).await?;
         self.notify();
         Ok(())
     }
 
-    fn interrupt_unless_seen(&self, id: JobId, state: JobState) {
-        if let Some(live) = self.live.lock().get(&id)
-            && live.status.lock().seen != state
-        {
+    /// Interrupts a driver that has not seen a command from another node, or whose time window has closed.
+    fn interrupt_if_outdated(&self, job: &Job, now: Timestamp) {
+        let Some(live) = self.engine.running(job.id) else {
+            return;
+        };
+        let status = live.status.lock();
+        let is_outdated = match job.state {
+            // The driver is interrupted only once, so that it can still back off between retries while it carries out
+            // the command.
+            JobState::Cancelling | JobState::Pausing => status.seen != job.state,
+            _ => job.waits_for_window(now).is_some() || status.seen_force != job.force,
+        };
+        if is_outdated {
             live.interrupt();
         }
     }
@@ -339,29 +311,5 @@ impl Worker {
             Timestamp::ZERO => job.pending_ts().is_some(),
             _ => job.goes_on_at_ms == 0 && is_long,
         }
-    }
-
-    /// Spawns the driver of a job. `is_unstarted` means that the job bypasses the queue order, only to be
-    /// paused or cancelled before its first step.
-    fn start(self: &Arc<Self>, id: JobId, term: OwnerTerm, is_unstarted: bool) {
-        let live = Arc::new(RunningJob::default());
-        self.live.lock().insert(id, live.clone());
-        let worker = self.clone();
-        tokio::spawn(async move {
-            let driver = worker.clone();
-            // The driver runs in a separate task, so that a panic affects only this job's step.
-            let driven = {
-                let term = term.clone();
-                tokio::spawn(async move { driver.drive(id, term, &live, is_unstarted).await }).await
-            };
-            if let Err(error) = driven
-                && error.is_panic()
-            {
-                worker.handle_panic(id, &term, error.into_panic()).await;
-            }
-            worker.live.lock().remove(&id);
-            worker.reap_soon(id);
-            worker.notify();
-        });
     }
 }

@@ -3,23 +3,25 @@
 //! The driver stores the kind's state, retries transient errors, and carries out ADMIN PAUSE, RESUME and CANCEL on the
 //! job, its task and the schema change that it has submitted. A kind only does the work.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use ilmenite_alter::{JobId, JobRequest, JobWarning};
-use ilmenite_catalog::OwnerTerm;
+use ilmenite_alter::{DdlStatement, JobDescription, JobRequest, JobWarning, RegisteredJob};
 use ilmenite_error::{Error, Result};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio_util::sync::CancellationToken;
 
+use crate::RunningJob;
+
 /// The job for which a kind is called.
 pub struct JobContext {
-    pub id: JobId,
+    pub job: Arc<RunningJob>,
     /// The job's statement, without its secrets.
     pub query: String,
     /// See `RegisteredJob::task_key`.
     pub task_key: String,
-    pub term: OwnerTerm,
     /// Fires when the job is paused or cancelled, or must continue on another node. The call's result is then ignored.
     pub stop: CancellationToken,
     /// The warnings for the client. They are recorded if the step succeeds.
@@ -46,6 +48,9 @@ pub trait JobKind: Send + Sync + 'static {
 
     /// Returns the name under which jobs of this kind are stored and listed.
     fn name(&self) -> &'static str;
+
+    /// Describes a job that starts from `state`.
+    fn describe(&self, state: &Self::State) -> JobDescription;
 
     /// Continues the job from `state`. A step that was interrupted or has failed with a transient error is repeated
     /// from the same state, possibly on another node.
@@ -108,7 +113,25 @@ impl<K: JobKind> UntypedJobKind for K {
     }
 }
 
-pub fn encode_state(state: &impl Serialize) -> Result<Bytes> {
+/// Builds the statement that submits a job of `kind` for `account`. See `RegisteredJob::task_key`.
+pub fn registered_job<K: JobKind>(
+    kind: &K,
+    state: &K::State,
+    account: String,
+    task_key: String,
+) -> Result<DdlStatement> {
+    Ok(DdlStatement::Registered(Box::new(RegisteredJob {
+        kind: kind.name().into(),
+        description: kind.describe(state),
+        account,
+        task_key,
+        child: None,
+        result: serde_json::Value::Null,
+        state: encode_state(state)?,
+    })))
+}
+
+fn encode_state(state: &impl Serialize) -> Result<Bytes> {
     let text = serde_json::to_vec(state)
         .map_err(|error| Error::bug(format!("cannot store a job's state: {error}")))?;
     Ok(text.into())

@@ -31,6 +31,8 @@ pub enum Error {
     },
     #[error("unknown task type {0}")]
     UnknownKind(String),
+    #[error("cannot delete the results of a task: {0}")]
+    Cleanup(TaskError),
     #[error("cancelled")]
     Cancelled,
 }
@@ -39,6 +41,7 @@ impl Error {
     pub fn class(&self) -> ErrorClass {
         match self {
             Error::Store(e) => e.class(),
+            Error::Cleanup(error) => error.class,
             Error::Conflict => ErrorClass::Transient,
             Error::NotFound(_) | Error::InvalidState { .. } => ErrorClass::User,
             Error::Damaged(_) | Error::UnknownKind(_) => ErrorClass::Permanent,
@@ -71,3 +74,12 @@ impl From<Error> for TaskError {
 }
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// Returns the message of a caught panic.
+pub fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
+    panic
+        .downcast_ref::<&str>()
+        .map(|s| s.to_string())
+        .or_else(|| panic.downcast_ref::<String>().cloned())
+        .unwrap_or_else(|| "no message".into())
+}

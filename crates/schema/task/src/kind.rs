@@ -8,11 +8,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use ilmenite_boxed_async::boxed_async;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Progress, Subtask, SubtaskHandle, SubtaskReader, Task, TaskError};
+use crate::{Progress, Subtask, SubtaskHandle, SubtaskReader, Task, TaskError, TaskId};
 
 /// The input for reading the facts of one page.
 #[derive(Clone, Copy)]
@@ -101,6 +102,11 @@ pub trait TaskKind: Send + Sync + 'static {
         false
     }
 
+    /// Returns `Some` if the kind's tasks exist only while a client waits for them.
+    fn awaited(&self) -> Option<&dyn AwaitedKind> {
+        None
+    }
+
     /// Returns whether tasks of this kind have low priority, so that the subtasks of other kinds start first
     /// even if they were submitted later. Running subtasks are not preempted.
     fn is_low_priority(&self) -> bool {
@@ -150,6 +156,18 @@ pub trait TaskKind: Send + Sync + 'static {
     /// just before it marks the task final, and retries a limited number of times on failure. The method must
     /// be idempotent.
     async fn clean_up(&self, task: &Task) -> Result<Cleanup, TaskError>;
+}
+
+/// The part of a `TaskKind` whose tasks exist only while a client waits for them.
+#[boxed_async]
+pub trait AwaitedKind: Send + Sync {
+    fn request_key(&self, task: TaskId) -> Bytes;
+
+    /// Returns the id of the node that the request row names, or `None` if that node no longer waits.
+    fn requester(&self, request: &[u8]) -> Option<String>;
+
+    /// Deletes the results of a final task. The call must be idempotent.
+    async fn delete_results(&self, task: &Task) -> Result<(), TaskError>;
 }
 
 /// The context passed to a running subtask.

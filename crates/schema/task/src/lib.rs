@@ -8,7 +8,7 @@
 //!   subtasks of dead nodes, offers stragglers to idle nodes, and reverts, pauses or finishes tasks.
 //! - `executor` runs on every node. It claims subtasks from a queue for its free slots, runs each on a
 //!   dedicated thread, and records the result in the subtask's row and in the node's `ledger`.
-//! - `tasks` is the public API.
+//! - `tasks` is the public API, and `awaited` ties a task to a waiting client.
 //! - `kind` defines the trait that each type of task implements.
 //!
 //! No decision reads all subtasks. The owner and the status calls read the task's row and one ledger per
@@ -25,6 +25,7 @@
 // Hash iteration order is random, and a simulation must be reproducible from its seed.
 #![deny(clippy::iter_over_hash_type)]
 
+mod awaited;
 mod backlog;
 mod bottleneck;
 mod error;
@@ -49,12 +50,13 @@ mod timing;
 mod totals;
 mod upgrade;
 
+pub use awaited::AwaitedTask;
 pub use bottleneck::Bottleneck;
-pub use error::{Error, Result};
+pub use error::{Error, Result, panic_text};
 pub use executor::SubtaskPlacement;
 pub use handle::SubtaskHandle;
 pub use hold_point::hold_point;
-pub use kind::{Cleanup, GatherInput, NextPage, Plan, PlanInput, SubtaskContext, TaskKind};
+pub use kind::{AwaitedKind, Cleanup, GatherInput, NextPage, Plan, PlanInput, SubtaskContext, TaskKind};
 pub use meta::TaskMeta;
 pub use model::*;
 pub use reader::SubtaskReader;

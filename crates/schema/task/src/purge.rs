@@ -3,6 +3,7 @@
 //! The caller's transaction deletes the task's own rows and one page of the others, which is everything for a
 //! small task. If rows remain, it leaves a marker, and the DDL owner deletes them in the background.
 
+use std::sync::Weak;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,7 +17,7 @@ use ilmenite_store::{
 use crate::error::Result;
 use crate::rows::TaskRows;
 use crate::timing::Timing;
-use crate::{PAGE_SUBTASKS, Task, TaskId, keys};
+use crate::{PAGE_SUBTASKS, Task, TaskId, Tasks, keys};
 
 /// The prefixes under which a final task has a row per subtask, in key order.
 const PER_SUBTASK: [&[u8]; 3] = [keys::OUTPUT, keys::QUEUE, keys::SUBTASK];
@@ -64,9 +65,9 @@ pub(crate) async fn begin(store: &StoreRef, txn: &mut Transaction, task: &Task) 
     Ok(())
 }
 
-/// The service that deletes the remaining rows of deleted tasks.
+/// The service that deletes the remaining rows of deleted tasks, and the tasks whose client's node has died.
 pub(crate) struct TaskPurger {
-    pub rows: TaskRows,
+    pub tasks: Weak<Tasks>,
     pub timing: Timing,
 }
 
@@ -77,7 +78,11 @@ impl PeriodicService for TaskPurger {
     }
 
     async fn run(&mut self, _: &OwnerTerm) -> ServiceResult {
-        Ok(finish_all(&self.rows).await?)
+        if let Some(tasks) = self.tasks.upgrade() {
+            finish_all(&tasks.rows).await?;
+            tasks.remove_abandoned().await?;
+        }
+        Ok(())
     }
 }
 

@@ -96,11 +96,11 @@ impl Task {
 
 /// One node's instance of the task framework.
 pub struct Tasks {
-    rows: TaskRows,
-    kinds: TaskKinds,
+    pub(crate) rows: TaskRows,
+    pub(crate) kinds: TaskKinds,
     poll: Duration,
     executor: Arc<Executor>,
-    stop: CancellationToken,
+    pub(crate) stop: CancellationToken,
 }
 
 impl Tasks {
@@ -124,18 +124,22 @@ impl Tasks {
         ));
         tokio::spawn(Arc::new(scheduler).run(stop.clone()));
         tokio::spawn(executor.clone().run());
-        let purger = purge::TaskPurger {
-            rows: rows.clone(),
-            timing,
-        };
-        rows.catalog.spawn_periodic("task purge", &stop, purger);
-        Arc::new(Tasks {
+        let tasks = Arc::new(Tasks {
             rows,
             kinds,
             poll: config.poll,
             executor,
             stop,
-        })
+        });
+        let purger = purge::TaskPurger {
+            tasks: Arc::downgrade(&tasks),
+            timing,
+        };
+        tasks
+            .rows
+            .catalog
+            .spawn_periodic("task purge", &tasks.stop, purger);
+        tasks
     }
 
     /// Stops claiming subtasks, and hands the running ones back with their checkpoints. No retry is counted
@@ -318,6 +322,15 @@ impl Tasks {
     /// This command and the other control commands are fenced by the DDL owner's `term`. A former owner that
     /// resumes after a stall has stale state, and must not stop work that its successor has started.
     pub async fn cancel(&self, id: TaskId, reason: TaskError, term: &OwnerTerm) -> Result<()> {
+        self.cancel_under(id, reason, Some(term)).await
+    }
+
+    pub(crate) async fn cancel_under(
+        &self,
+        id: TaskId,
+        reason: TaskError,
+        term: Option<&OwnerTerm>,
+    ) -> Result<()> {
         self.update_task(id, term, |task| match task.state {
             TaskState::Cancelling | TaskState::Reverting => Ok(()),
             state if state.is_final() => Ok(()),
@@ -333,7 +346,7 @@ impl Tasks {
 
     /// Pauses the task until it is resumed. The task keeps its progress.
     pub async fn pause(&self, id: TaskId, reason: TaskError, term: &OwnerTerm) -> Result<()> {
-        self.update_task(id, term, |task| match task.state {
+        self.update_task(id, Some(term), |task| match task.state {
             TaskState::Pausing | TaskState::Paused => Ok(()),
             TaskState::Pending | TaskState::Running | TaskState::Resuming => {
                 task.state = TaskState::Pausing;
@@ -351,7 +364,7 @@ impl Tasks {
     }
 
     pub async fn resume(&self, id: TaskId, term: &OwnerTerm) -> Result<()> {
-        self.update_task(id, term, |task| match task.state {
+        self.update_task(id, Some(term), |task| match task.state {
             TaskState::Pending | TaskState::Running | TaskState::Resuming => Ok(()),
             TaskState::Paused => {
                 task.state = TaskState::Resuming;
@@ -368,7 +381,7 @@ impl Tasks {
 
     /// Sets the maximum number of concurrent subtasks per node. Running subtasks are not stopped.
     pub async fn set_concurrency(&self, id: TaskId, concurrency: u32, term: &OwnerTerm) -> Result<()> {
-        self.update_task(id, term, |task| {
+        self.update_task(id, Some(term), |task| {
             task.concurrency = concurrency;
             Ok(())
         })
@@ -392,7 +405,7 @@ impl Tasks {
     async fn update_task(
         &self,
         id: TaskId,
-        term: &OwnerTerm,
+        term: Option<&OwnerTerm>,
         edit: impl Fn(&mut Task) -> Result<()>,
     ) -> Result<()> {
         for _ in 0..MAX_CHANGE_ATTEMPTS {
@@ -402,7 +415,9 @@ impl Tasks {
             if next == task.value {
                 return Ok(());
             }
-            let change = ConditionalWrite::guarded(term.guard());
+            let change = term.map_or_else(ConditionalWrite::default, |term| {
+                ConditionalWrite::guarded(term.guard())
+            });
             match self.rows.commit_task(change, &mut task, next).await {
                 Ok(()) => {
                     self.wake();

@@ -7,8 +7,6 @@
 mod grant;
 pub(crate) mod roles;
 pub(crate) mod routine_grants;
-#[cfg(test)]
-mod tests;
 
 use std::time::Duration;
 

@@ -5,8 +5,6 @@ mod optimize;
 mod purge;
 mod standbys;
 mod table_checksum;
-#[cfg(test)]
-mod tests;
 mod undo;
 mod upgrade;
 
@@ -19,16 +17,16 @@ use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::{ResultSink, Row, StatementOutcome};
 use ilmenite_infoschema::{check_job_control, visible_job_outcome, visible_job_query, visible_jobs};
 use ilmenite_migrate::SessionFactory;
-use ilmenite_parser::{Admin, Maintenance, TableName, literal_value};
+use ilmenite_parser::{Admin, Maintenance, TableName};
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
+use ilmenite_session::jobs::{option_value, send_job_ids};
 use ilmenite_session::rowset::{
     RowSet, datetime, datetime_column, int_column, maybe_datetime, text_column, uint_column,
 };
 use ilmenite_table::{TableChecksum, check_index_at, check_table_at, checksum_table_at};
 use ilmenite_translate::check_partitions_named;
 use ilmenite_types::Datum;
-use ilmenite_vars::{SetValue, find};
 
 use crate::analyze;
 use crate::script_job::{file_statement, forget_file};
@@ -88,9 +86,9 @@ pub(crate) async fn run(
             max_write_speed,
         } => {
             let change = JobChange {
-                concurrency: setting("tidb_ddl_reorg_worker_cnt", thread)?.map(|n| n as u32),
-                batch_size: setting("tidb_ddl_reorg_batch_size", batch_size)?.map(|n| n as u32),
-                max_write_speed_bytes: setting("tidb_ddl_reorg_max_write_speed", max_write_speed)?,
+                concurrency: option_value("tidb_ddl_reorg_worker_cnt", thread)?.map(|n| n as u32),
+                batch_size: option_value("tidb_ddl_reorg_batch_size", batch_size)?.map(|n| n as u32),
+                max_write_speed_bytes: option_value("tidb_ddl_reorg_max_write_speed", max_write_speed)?,
             };
             ctx.engine.ddl.alter(*id, change).await?;
             Ok(StatementOutcome::default())
@@ -232,26 +230,6 @@ pub(crate) fn find_table(ctx: &SessionContext, name: &TableName) -> Result<(Stri
         }
         _ => Err(Error::no_such_table(database, &name.name)),
     }
-}
-
-/// Validates one option of ADMIN ALTER DDL JOBS by the rules of the system variable that supplies its
-/// default. An out-of-range value is an error and is not clamped.
-pub(crate) fn setting(variable: &str, value: &Option<ilmenite_parser::sql::Expr>) -> Result<Option<u64>> {
-    let Some(expr) = value else {
-        return Ok(None);
-    };
-    let (_, def) = find(variable)?;
-    let literal = literal_value(expr).ok_or_else(|| Error::wrong_value_for_variable(variable, expr))?;
-    let value = SetValue::from_datum(&literal);
-    let normalized = def.normalize(&value)?;
-    if normalized.clamped {
-        return Err(Error::wrong_value_for_variable(variable, value.text()));
-    }
-    normalized
-        .text
-        .parse()
-        .map(Some)
-        .map_err(|_| Error::wrong_value_for_variable(variable, value.text()))
 }
 
 async fn show_ddl(ctx: &SessionContext) -> Result<RowSet> {
@@ -435,14 +413,9 @@ pub(crate) async fn maintain(
         rows.rows.push(maintenance_row("", "histogram", "Error", said));
         return rows.send(sink).await;
     }
+    let mut queued = Vec::new();
     for name in tables {
-        let op = match kind {
-            Maintenance::Analyze(_) => "analyze",
-            Maintenance::Histogram(..) => "histogram",
-            Maintenance::Optimize => "optimize",
-            Maintenance::Check => "check",
-            Maintenance::Repair | Maintenance::Checksum => "repair",
-        };
+        let op = operation_name(kind);
         let shown = shown_name(ctx, name)?;
         let mut say = |kind: &str, text: &str| rows.rows.push(maintenance_row(&shown, op, kind, text));
         let named = |table: &TableInfo| match partitions {
@@ -458,6 +431,7 @@ pub(crate) async fn maintain(
         if !matches!(kind, Maintenance::Check | Maintenance::Checksum) {
             ctx.check(Privilege::Insert, database, &name.name)?;
         }
+        let qualified = ilmenite_alter::TableName::new(database, &name.name);
         let found = find_table(ctx, name).and_then(|(_, table)| named(&table).map(|()| table));
         let table = match found {
             Ok(table) => table,
@@ -475,11 +449,13 @@ pub(crate) async fn maintain(
                 say("status", "Operation failed");
             }
             Maintenance::Analyze(options) => {
-                analyze::analyze(ctx, &table, options).await?;
+                queued.extend(analyze::analyze(ctx, qualified, &table, options).await?);
                 say("status", "OK");
             }
             Maintenance::Histogram(columns, buckets) => {
-                for (kind, text) in analyze::change_histograms(ctx, &table, columns, *buckets).await? {
+                for (kind, text) in
+                    analyze::change_histograms(ctx, qualified, &table, columns, *buckets).await?
+                {
                     say(kind, &text);
                 }
             }
@@ -508,7 +484,38 @@ pub(crate) async fn maintain(
             _ => say("status", "OK"),
         }
     }
-    rows.send(sink).await
+    send_maintenance(ctx, rows, &queued, sink).await
+}
+
+fn operation_name(kind: &Maintenance) -> &'static str {
+    match kind {
+        Maintenance::Analyze(_) => "analyze",
+        Maintenance::Histogram(..) => "histogram",
+        Maintenance::Optimize => "optimize",
+        Maintenance::Check => "check",
+        Maintenance::Repair | Maintenance::Checksum => "repair",
+    }
+}
+
+/// Sends the rows, or the ids of the `queued` jobs if there are any. The rows about other tables then become warnings.
+async fn send_maintenance(
+    ctx: &mut SessionContext,
+    rows: RowSet,
+    queued: &[JobId],
+    sink: &mut dyn ResultSink,
+) -> Result<StatementOutcome> {
+    if queued.is_empty() {
+        return rows.send(sink).await;
+    }
+    for row in rows.rows.iter().filter(|row| row[2] != Datum::text("status")) {
+        let message = row[3].to_text(&rows.columns[3].field_type).unwrap_or_default();
+        ctx.warnings.push(
+            WarningLevel::Warning,
+            code::unknown,
+            String::from_utf8_lossy(&message),
+        );
+    }
+    send_job_ids(queued, sink).await
 }
 
 /// Checks the table's rows and indexes at the current timestamp, and returns a warning if there is one.

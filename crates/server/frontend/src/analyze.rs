@@ -1,24 +1,33 @@
 //! Statements that manage optimizer statistics: ANALYZE TABLE, DROP STATS, LOCK STATS, UNLOCK STATS and FLUSH
 //! STATS_DELTA.
 
-use ilmenite_base::cpu;
+mod job;
+
+use std::sync::Arc;
+
+use ilmenite_alter::JobId;
 use ilmenite_base::lanes::{self, Lane};
 use ilmenite_catalog::{ColumnId, ColumnInfo, IndexInfo, SchemaState, TableInfo, TableRef};
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::StatementOutcome;
 use ilmenite_parser::{AnalyzeOptions, AnalyzeSelection, GrantLevel, StatisticsChange, TableName};
 use ilmenite_plan::Privilege;
-use ilmenite_session::auto_analyze::{self, keep_gathered};
-use ilmenite_session::{NodeRequest, SessionContext};
+use ilmenite_session::jobs::{registered, runs_async};
+use ilmenite_session::{NodeRequest, NodeServices, SessionContext};
 use ilmenite_stats::write_counters::{self, WriteCounters};
-use ilmenite_stats::{SAMPLE_BYTES, StatisticsCollector, StatisticsDetail, TableStatistics, is_gathered};
+use ilmenite_stats::{SAMPLE_BYTES, StatisticsDetail, TableStatistics, is_gathered};
 use ilmenite_types::TypeCode;
 
 use crate::admin::find_table;
+pub(crate) use job::AnalyzeJob;
+use job::{Analysis, AnalyzedRows};
 
 /// The maximum number of histogram buckets, and also of most frequent values (TopN).
 const MAX_KEPT: u64 = 1024;
 const MAX_SAMPLES: u64 = 1_000_000;
+/// ANALYZE TABLE is a job if the table may have this many rows. A smaller table takes about as long as a query, and would
+/// only fill the history.
+const JOB_ROWS: u64 = 1_000_000;
 
 fn detail(ctx: &mut SessionContext, options: &AnalyzeOptions) -> StatisticsDetail {
     let default = StatisticsDetail::default();
@@ -107,34 +116,22 @@ async fn locked(ctx: &SessionContext, table: &TableInfo) -> Result<Option<String
         .then(|| format!("The statistics of {name} are locked and were not updated; run UNLOCK STATS first")))
 }
 
-async fn gather(
-    ctx: &SessionContext,
-    table: &TableRef,
-    only: Option<Vec<ColumnId>>,
-    detail: StatisticsDetail,
-) -> Result<TableStatistics> {
+async fn run_in_session(ctx: &SessionContext, analysis: &Analysis) -> Result<AnalyzedRows> {
     let memory = ctx.memory.hold(SAMPLE_BYTES)?;
-    let gathering = StatisticsCollector {
-        store: ctx.engine.store.clone(),
-        table: table.clone(),
-        only,
-        detail,
-        memory_bytes: memory.bytes(),
-        cancel: ctx.statement.cancel.clone(),
-    };
     // Move this task to the runtime for long statements, because it merges the partial statistics from other
     // nodes.
     lanes::change_to(Lane::Long);
     tokio::task::yield_now().await;
     let statement = ctx.statement.clone();
     let seen = move |rows: u64| statement.progress.set_rows(rows);
-    let found = auto_analyze::gather(&ctx.engine, gathering, cpu::count(), seen).await;
+    let found = analysis
+        .run(&ctx.engine, memory.bytes(), ctx.statement.cancel.clone(), seen)
+        .await;
     found.map_err(|error| ctx.statement.check().err().unwrap_or(error))
 }
 
 /// Stores modified statistics without marking the table as freshly analyzed.
-async fn keep_changed(ctx: &SessionContext, table: &TableInfo, statistics: &TableStatistics) -> Result<()> {
-    let engine = &ctx.engine;
+async fn keep_changed(engine: &NodeServices, table: &TableInfo, statistics: &TableStatistics) -> Result<()> {
     let options = engine.catalog.commit_options()?;
     ilmenite_stats::write(&engine.store, table.id, statistics, options).await?;
     engine.known_tables.forget(table.id);
@@ -142,11 +139,13 @@ async fn keep_changed(ctx: &SessionContext, table: &TableInfo, statistics: &Tabl
 }
 
 /// Scans the table and stores its statistics. ANALYZE neither blocks nor waits for DML or schema changes.
+/// Returns the id of a job for which the statement does not wait.
 pub(crate) async fn analyze(
     ctx: &mut SessionContext,
+    name: ilmenite_alter::TableName,
     table: &TableRef,
     options: &AnalyzeOptions,
-) -> Result<()> {
+) -> Result<Option<JobId>> {
     let only = match &options.only {
         None => None,
         Some(AnalyzeSelection::Columns(names)) => Some(named_columns(ctx, table, names)?),
@@ -154,17 +153,35 @@ pub(crate) async fn analyze(
     };
     if let Some(said) = locked(ctx, table).await? {
         ctx.warnings.push(WarningLevel::Warning, code::unknown, said);
-        return Ok(());
+        return Ok(None);
     }
-    let detail = detail(ctx, options);
-    let found = if matches!(options.only, Some(AnalyzeSelection::Indexes(_))) {
-        // Only indexed columns are analyzed here. The table is not marked as analyzed, because the statistics
-        // of its other columns remain as stale as before.
-        let found = gather(ctx, table, only, detail).await?;
-        keep_changed(ctx, table, &found).await?;
+    let analysis = Analysis {
+        name,
+        table: table.id,
+        only,
+        detail: detail(ctx, options),
+        is_complete: !matches!(options.only, Some(AnalyzeSelection::Indexes(_))),
+    };
+    let (engine, is_async) = (ctx.engine.clone(), runs_async(ctx)?);
+    engine.flush_written_rows().await?;
+    let written = write_counters::of_table(&engine.store, table.id).await?;
+    let most_rows = written.analyzed.map_or(0, |analyzed| analyzed.rows) + written.since_analyzed();
+    let found = if (is_async || most_rows >= JOB_ROWS) && registered::is_available(ctx).await? {
+        let id = registered::submit(
+            ctx,
+            &AnalyzeJob(Arc::downgrade(&engine)),
+            &analysis,
+            String::new(),
+        )
+        .await?;
+        if is_async {
+            return Ok(Some(id));
+        }
+        let found = registered::wait_unlogged(ctx, id).await?;
+        engine.known_tables.forget(table.id);
         found
     } else {
-        keep_gathered(&ctx.engine, table.id, gather(ctx, table, only, detail)).await?
+        run_in_session(ctx, &analysis).await?
     };
     if found.sampled < found.rows {
         let (sampled, rows) = (found.sampled, found.rows);
@@ -173,7 +190,7 @@ pub(crate) async fn analyze(
         );
         ctx.warnings.push(WarningLevel::Note, code::unknown, said);
     }
-    Ok(())
+    Ok(None)
 }
 
 /// A row of ANALYZE TABLE's result: the message type and the message text.
@@ -183,6 +200,7 @@ type AnalyzeMessage = (&'static str, String);
 /// frequent values and its buckets.
 pub(crate) async fn change_histograms(
     ctx: &SessionContext,
+    name: ilmenite_alter::TableName,
     table: &TableRef,
     names: &[String],
     buckets: Option<u64>,
@@ -197,7 +215,7 @@ pub(crate) async fn change_histograms(
         return Ok(vec![("Error", said)]);
     }
     match buckets {
-        Some(buckets) => update_histograms(ctx, table, names, buckets as usize).await,
+        Some(buckets) => update_histograms(ctx, name, table, names, buckets as usize).await,
         None => drop_histograms(ctx, table, names).await,
     }
 }
@@ -212,6 +230,7 @@ fn is_unique(table: &TableInfo, column: &ColumnInfo) -> bool {
 
 async fn update_histograms(
     ctx: &SessionContext,
+    name: ilmenite_alter::TableName,
     table: &TableRef,
     names: &[String],
     buckets: usize,
@@ -246,8 +265,14 @@ async fn update_histograms(
             buckets,
             ..StatisticsDetail::default()
         };
-        let found = gather(ctx, table, Some(ids), detail).await?;
-        keep_changed(ctx, table, &found).await?;
+        let analysis = Analysis {
+            name,
+            table: table.id,
+            only: Some(ids),
+            detail,
+            is_complete: false,
+        };
+        run_in_session(ctx, &analysis).await?;
     }
     Ok(said)
 }
@@ -284,7 +309,7 @@ async fn drop_histograms(
         }
     }
     if is_changed {
-        keep_changed(ctx, table, &known).await?;
+        keep_changed(&ctx.engine, table, &known).await?;
     }
     Ok(said)
 }

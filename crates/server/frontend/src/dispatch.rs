@@ -19,18 +19,20 @@ use ilmenite_session::summary::{Execution, Totals};
 use ilmenite_session::txn::Characteristics;
 use ilmenite_session::{Counter, SEMI_SYNC_ENABLED, SessionContext, slow_log};
 use ilmenite_source::semi_sync::wait_for_replica;
-use ilmenite_transfer::{run_backup_logs, run_backup_or_restore, run_export};
+use ilmenite_task::panic_text;
+use ilmenite_transfer::{
+    cancel_import, import_into, load, run_backup_logs, run_backup_or_restore, run_export,
+};
 use ilmenite_types::Datum;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::replication::internal_session::InternalSessions;
 use crate::replication::{binary_log, replica};
 use crate::session::Session;
-use crate::statement::{binding, bulk_copy, explain, load, recommend};
+use crate::statement::{binding, bulk_copy, explain, recommend};
 use crate::statement_type::StatementType;
 use crate::{
-    accounts, admin, analyze, import, lock_tables, script_job, server_control, set, statement_counters,
-    statement_log,
+    accounts, admin, analyze, lock_tables, script_job, server_control, set, statement_counters, statement_log,
 };
 
 /// A statement to execute with its parameters: either a parsed statement, or a prepared query with its cached
@@ -145,11 +147,7 @@ impl Session {
             self.ctx.vars = *vars;
         }
         let result = result.unwrap_or_else(|panic| {
-            let text = panic
-                .downcast_ref::<&str>()
-                .map(|s| s.to_string())
-                .or_else(|| panic.downcast_ref::<String>().cloned())
-                .unwrap_or_default();
+            let text = panic_text(&*panic);
             tracing::error!(
                 connection = self.ctx.connection_id,
                 statement = &*parsed.digest.text(),
@@ -335,7 +333,8 @@ impl Session {
         .await
     }
 
-    pub(crate) async fn dispatch(
+    /// Runs a statement without the setup and accounting of `execute`, as part of another statement.
+    pub async fn dispatch(
         &mut self,
         parsed: &ParsedStatement,
         params: &[Datum],
@@ -387,7 +386,7 @@ impl Session {
     }
 
     /// Runs a statement that needs only the session's context, which is all that a trigger or function has.
-    pub(crate) async fn run_in_context(
+    pub async fn run_in_context(
         ctx: &mut SessionContext,
         parsed: &ParsedStatement,
         params: &[Datum],
@@ -401,9 +400,9 @@ impl Session {
                 statement::run_query_into(ctx, query, params, variables).await
             }
             Statement::LoadData(load) => Box::pin(load::load_data(ctx, load, sink)).await,
-            Statement::ImportInto(import) => import::import_into(ctx, import, sink).boxed().await,
+            Statement::ImportInto(import) => import_into(ctx, import, sink).boxed().await,
             Statement::Batch(batch) => script_job::run_batch(ctx, parsed, batch, sink).boxed().await,
-            Statement::CancelImport(id) => Box::pin(import::cancel(ctx, *id)).await,
+            Statement::CancelImport(id) => Box::pin(cancel_import(ctx, *id)).await,
             Statement::Explain(it) if it.is_of_load() => load::explain_load(ctx, it, sink).boxed().await,
             Statement::Explain(explain) => Box::pin(explain::explain(ctx, explain, params, sink)).await,
             Statement::Binding(binding) => Box::pin(binding::binding(ctx, binding, sink)).await,

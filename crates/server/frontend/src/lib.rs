@@ -6,25 +6,24 @@
 //! 2. `dispatch` runs the statements one at a time, and does the setup and accounting that they share.
 //!    `statement_log` writes the audit log, and `statement_counters` counts statements for
 //!    SHOW STATUS.
-//! 3. Queries and DML run in `ilmenite_session`, and SHOW runs in `ilmenite_infoschema`. The rest is here:
+//! 3. Queries and DML run in `ilmenite_session`, SHOW in `ilmenite_infoschema`, and the statements that copy tables to
+//!    and from files in `ilmenite_transfer`. The rest is here:
 //!
 //! - `schema_change` submits schema changes as jobs for the DDL worker, and `ddl_keywords` lists their
 //!   leading keywords. `temporary_tables` changes tables that need no job.
-//! - `statement` implements EXPLAIN, LOAD DATA, RECOMMEND INDEX and plan bindings.
+//! - `statement` implements EXPLAIN, RECOMMEND INDEX and plan bindings.
 //! - `set`, `accounts` and `lock_tables` implement SET, the account statements and LOCK TABLES.
 //! - `programs` runs stored procedures, functions, triggers and events.
 //! - `script_job` runs backfills and migration files as jobs.
 //! - `regions` splits new tables into regions.
 //! - `server_control` implements FLUSH and SHUTDOWN.
 //! - `admin` and `analyze` implement ADMIN, table maintenance and the statistics statements.
-//! - `import` implements IMPORT INTO, and `server_files` restricts the files that it may read. BACKUP, RESTORE and
-//!   EXPORT run in `ilmenite_transfer`.
 //! - `replication` implements the statements of the binary log, the replica and migrations.
 //! - `event_scheduler` runs the events that are due, and `row_expiry` submits the jobs that delete expired rows.
 //! - `system_dump` skips the system tables in a dump of a whole server.
 //!
 //! The crate does no network I/O for clients: the server passes text in and receives rows through
-//! `ResultSink`. The end-to-end SQL tests are in `src/tests` and `tests/slt`.
+//! `ResultSink`. Its tests are in `crates/dev/sql-tests`.
 
 // A statement's future type is nested more deeply than the compiler's default recursion limit allows.
 #![recursion_limit = "256"]
@@ -36,7 +35,6 @@ mod analyze;
 mod ddl_keywords;
 mod dispatch;
 mod event_scheduler;
-mod import;
 mod lock_tables;
 mod prepared;
 mod programs;
@@ -46,7 +44,6 @@ mod row_expiry;
 mod schema_change;
 mod script_job;
 mod server_control;
-mod server_files;
 mod session;
 mod set;
 mod startup;
@@ -57,10 +54,6 @@ mod statement_type;
 mod system_dump;
 mod template_plan_cache;
 mod temporary_tables;
-#[cfg(test)]
-mod testing;
-#[cfg(test)]
-mod tests;
 mod vector_retraining;
 
 pub use ddl_keywords::SCHEMA_CHANGE_VERBS;
@@ -69,6 +62,7 @@ pub use ilmenite_source::semi_sync::SEMI_SYNC_MARKER;
 pub use ilmenite_source::serve::Dump;
 pub use prepared::PreparedInfo;
 pub use row_expiry::start_row_expiry;
+pub use schema_change::SourceTranslator;
 pub use session::{ConnectionInfo, Session};
 pub use startup::open;
 pub use vector_retraining::start_vector_retraining;

@@ -19,10 +19,8 @@ mod view;
 
 pub(crate) use dependents::broken_objects;
 pub(crate) use job_host::SqlHost;
-pub(crate) use preview::{
-    FindingKind, PreviewRow, Previewer, in_the_way, preview, warn_of_breakage, what_it_takes,
-};
+pub(crate) use preview::{Previewer, preview, warn_of_breakage};
 pub(crate) use privileges::check_ddl_privileges;
 pub(crate) use programs::{nothing_to_drop, routine_kind};
-pub(crate) use replicated::SourceTranslator;
+pub use replicated::SourceTranslator;
 pub(crate) use run::{run, submit, submit_and_wait, table_with, translated};

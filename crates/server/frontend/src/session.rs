@@ -165,7 +165,7 @@ impl Session {
     }
 
     /// Creates a session for internal use, which has all privileges and needs no login.
-    pub(crate) fn internal(engine: &Arc<NodeServices>) -> Session {
+    pub fn internal(engine: &Arc<NodeServices>) -> Session {
         let ctx = SessionContext::internal(engine);
         let entry = SessionEntry::new("root".into(), "localhost".into(), ctx.memory.clone());
         Session {
@@ -238,6 +238,10 @@ impl Session {
     /// cause index builds to be throttled.
     pub fn leave_uncounted(&mut self) {
         self.recorder = None;
+    }
+
+    pub fn context(&mut self) -> &mut SessionContext {
+        &mut self.ctx
     }
 
     pub fn id(&self) -> u64 {

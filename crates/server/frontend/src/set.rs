@@ -1,8 +1,5 @@
 //! Executes SET. All assignments are validated before any of them takes effect.
 
-#[cfg(test)]
-mod tests;
-
 use std::sync::Arc;
 
 use bytes::Bytes;

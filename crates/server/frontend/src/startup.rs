@@ -8,6 +8,7 @@ use ilmenite_error::Result;
 use ilmenite_infoschema::SystemTables;
 use ilmenite_session::{NodeServices, NodeServicesConfig};
 
+use crate::analyze::AnalyzeJob;
 use crate::programs::ProgramRunner;
 use crate::replication::gtids;
 use crate::replication::internal_session::InternalSessions;
@@ -21,7 +22,9 @@ pub fn open(config: NodeServicesConfig) -> BoxFuture<'static, Result<Arc<NodeSer
         let services = NodeServices::open(config, &SystemTables).await?;
         gtids::install(&services);
         SqlHost::install(&services);
-        ilmenite_transfer::register_job_kinds(&services);
+        let mut kinds = ilmenite_transfer::job_kinds(&services);
+        kinds.push(Arc::new(AnalyzeJob(Arc::downgrade(&services))));
+        services.ddl.set_kinds(kinds);
         services.programs.get_or_init(|| Arc::new(ProgramRunner));
         if role == NodeRole::Sql {
             ilmenite_replica::start(&services, Arc::new(SourceTranslator)).await?;

@@ -3,13 +3,11 @@
 //! - `explain`, `recommend` and `binding` implement EXPLAIN, RECOMMEND INDEX and the plan binding statements.
 //! - `script` implements EXPLAIN FOR SCRIPT.
 //! - `preparable` decides which statements can be prepared.
-//! - `load` implements LOAD DATA.
 //! - `bulk_copy` runs INSERT … SELECT and CREATE TABLE … SELECT as bulk imports.
 
 pub(crate) mod binding;
 pub(crate) mod bulk_copy;
 pub(crate) mod explain;
-pub(crate) mod load;
 pub(crate) mod preparable;
 pub(crate) mod recommend;
 pub(crate) mod script;

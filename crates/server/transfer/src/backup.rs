@@ -12,7 +12,7 @@ use ilmenite_parser::{Backup, Transfer};
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_session::backup_error::failed;
-use ilmenite_session::jobs::send_job_id;
+use ilmenite_session::jobs::send_job_ids;
 use ilmenite_store::Timestamp;
 use tokio_util::sync::CancellationToken;
 
@@ -82,7 +82,7 @@ pub(crate) async fn run(
         connection: ctx.connection_id,
     };
     let task = match task_job::run(ctx, Transfer::Backup, request).await? {
-        TaskOutcome::Queued(id) => return send_job_id(id, sink).await,
+        TaskOutcome::Queued(id) => return send_job_ids(&[id], sink).await,
         TaskOutcome::Succeeded(task) => task,
     };
     let manifest = Manifest::read(&storage, None, &cancel).await;

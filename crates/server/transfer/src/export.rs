@@ -24,7 +24,7 @@ use ilmenite_parser::{BackupSelection, DataFormat, Export, ExportSelection, Tran
 use ilmenite_plan::{Privilege, ResultColumn};
 use ilmenite_session::SessionContext;
 use ilmenite_session::backup_error::failed;
-use ilmenite_session::jobs::{job_settings, send_job_id};
+use ilmenite_session::jobs::{job_settings, send_job_ids};
 use ilmenite_session::rowset::{RowSet, text_column, uint_column};
 use ilmenite_session::statement::run_query_or_dml;
 use ilmenite_store::Timestamp;
@@ -77,7 +77,7 @@ pub async fn run(
             let spec = spec?;
             let snapshot = spec.snapshot;
             let task = match submit(ctx, export, spec).await? {
-                TaskOutcome::Queued(id) => return send_job_id(id, sink).await,
+                TaskOutcome::Queued(id) => return send_job_ids(&[id], sink).await,
                 TaskOutcome::Succeeded(task) => task,
             };
             let totals = Backups::exported(&ctx.engine.node.tasks, &task).await;
@@ -402,7 +402,7 @@ async fn query(
 }
 
 /// Runs a query and sends all its rows to `sink`, ignoring `sql_select_limit`.
-pub async fn run_whole_query(
+pub(crate) async fn run_whole_query(
     ctx: &mut SessionContext,
     select: &QueryText,
     sink: &mut dyn ResultSink,

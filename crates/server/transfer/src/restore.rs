@@ -16,17 +16,17 @@ mod rename;
 mod request;
 mod source;
 
+use std::sync::Arc;
+
 use ilmenite_backup::{Backups, Error as BackupError};
-use ilmenite_error::{Error, Result};
+use ilmenite_error::Result;
 use ilmenite_executor::{ResultSink, StatementOutcome};
-use ilmenite_job::encode_state;
 use ilmenite_parser::{Backup, Transfer};
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_session::backup_error::failed;
-use ilmenite_session::jobs::{runs_async, send_job_id, wait_for_end};
+use ilmenite_session::jobs::{registered, runs_async, send_job_ids, wait_for_end};
 use ilmenite_session::journal::SavedSession;
-use serde::Deserialize;
 
 use crate::result::TransferSummary;
 pub(crate) use job::RestoreJob;
@@ -42,34 +42,21 @@ pub(crate) async fn run(
     ctx.check_writable()?;
     ctx.table_locks.check_none()?;
     let request = RestoreRequest::new(ctx, statement).await?;
-    if !crate::job::is_available(ctx).await? {
+    if !registered::is_available(ctx).await? {
         return Box::pin(run_in_session(ctx, &request))
             .await?
             .send(ctx, sink)
             .await;
     }
-    let target = request.target();
-    check_alone(ctx, &target).await?;
+    check_alone(ctx, &request.target()).await?;
     let session = SavedSession::new(ctx)?;
-    let state = encode_state(&RestoreState::Loading(Box::new(SubmittedRestore {
-        session,
-        request,
-    })))?;
-    let id = crate::job::submit(
-        ctx,
-        Transfer::Restore,
-        Some(target),
-        Backups::new_task_key(),
-        state,
-    )
-    .await?;
+    let state = RestoreState::Loading(Box::new(SubmittedRestore { session, request }));
+    let kind = RestoreJob(Arc::downgrade(&ctx.engine));
+    let id = registered::submit(ctx, &kind, &state, Backups::new_task_key()).await?;
     if runs_async(ctx)? {
-        return send_job_id(id, sink).await;
+        return send_job_ids(&[id], sink).await;
     }
-    crate::job::wait(ctx, id).await?;
-    let job = ctx.engine.ddl.job_details(id).await?;
-    let summary = job.and_then(|job| TransferSummary::deserialize(&job.statement.registered()?.result).ok());
-    let summary = summary.ok_or_else(|| Error::bug(format!("job {id} has succeeded without a result")))?;
+    let summary: TransferSummary = registered::wait(ctx, id).await?;
     summary.send(ctx, sink).await
 }
 
@@ -77,7 +64,12 @@ pub(crate) async fn run(
 /// statement. If two jobs pass this check at the same moment, the slower one fails when it finds the tables.
 async fn check_alone(ctx: &SessionContext, target: &str) -> Result<()> {
     for job in ctx.engine.ddl.unfinished_jobs().await? {
-        if job.statement.registered().and_then(|job| job.target.as_deref()) == Some(target) {
+        if job
+            .statement
+            .registered()
+            .and_then(|job| job.description.target.as_deref())
+            == Some(target)
+        {
             let id = job.id;
             let reason =
                 format!("job {id} is already restoring {target}; ADMIN WAIT FOR DDL JOBS {id} waits for it");

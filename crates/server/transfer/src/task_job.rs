@@ -5,17 +5,16 @@
 
 use std::sync::Arc;
 
-use ilmenite_alter::JobId;
+use ilmenite_alter::{JobDescription, JobId};
 use ilmenite_backup::{BackupJobRequest, Backups, Error as BackupError};
 use ilmenite_error::Result;
-use ilmenite_job::{JobContext, JobKind, RevertOutcome, StepOutcome, encode_state};
+use ilmenite_job::{JobContext, JobKind, RevertOutcome, StepOutcome};
 use ilmenite_parser::Transfer;
+use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_session::backup_error::{failed, transfer_error};
-use ilmenite_session::jobs::runs_async;
+use ilmenite_session::jobs::{is_killed, registered, runs_async};
 use ilmenite_task::{Task, TaskId, TaskState, Tasks};
-
-use crate::job;
 
 pub(crate) struct TaskJob {
     pub what: Transfer,
@@ -26,7 +25,21 @@ impl JobKind for TaskJob {
     type State = TaskId;
 
     fn name(&self) -> &'static str {
-        job::kind_name(self.what)
+        match self.what {
+            Transfer::Export => "export",
+            _ => "backup",
+        }
+    }
+
+    fn describe(&self, _: &TaskId) -> JobDescription {
+        let privilege = match self.what {
+            Transfer::Export => Privilege::File,
+            _ => Privilege::BackupAdmin,
+        };
+        JobDescription {
+            privilege: privilege.as_str().into(),
+            ..JobDescription::default()
+        }
     }
 
     async fn step(&self, context: &mut JobContext, task: &mut TaskId) -> Result<StepOutcome> {
@@ -59,7 +72,7 @@ pub(crate) async fn run(
 ) -> Result<TaskOutcome> {
     let engine = ctx.engine.clone();
     let (backups, tasks) = (&engine.node.backups, &engine.node.tasks);
-    let (has_job, task_key) = (job::is_available(ctx).await?, request.task_key.clone());
+    let (has_job, task_key) = (registered::is_available(ctx).await?, request.task_key.clone());
     let submitted = backups.submit(tasks, request).await;
     let task = submitted.map_err(|error| failed(ctx, what, error))?;
     let cancel = async || {
@@ -69,24 +82,22 @@ pub(crate) async fn run(
             .map_err(|error| transfer_error(what, error))
     };
     if has_job {
-        let id = match job::submit(ctx, what, None, task_key, encode_state(&task)?).await {
+        let kind = TaskJob {
+            what,
+            tasks: tasks.clone(),
+        };
+        let id = match registered::submit(ctx, &kind, &task, task_key).await {
             Ok(id) => id,
             Err(error) => return cancel().await.and(Err(error)),
         };
         if runs_async(ctx)? {
             return Ok(TaskOutcome::Queued(id));
         }
-        // The job changes nothing that a replica could acknowledge.
-        let last_commit = *ctx.txn.last_commit.get_mut();
-        let waited = job::wait(ctx, id).await;
-        *ctx.txn.last_commit.get_mut() = last_commit;
-        waited?;
+        registered::wait_unlogged::<()>(ctx, id).await?;
     }
     match Backups::wait(tasks, task, &ctx.statement.cancel).await {
         Ok(task) => Ok(TaskOutcome::Succeeded(Box::new(task))),
-        Err(BackupError::Cancelled) if job::is_killed(ctx) => {
-            cancel().await.and(Err(ctx.statement.stop_error()))
-        }
+        Err(BackupError::Cancelled) if is_killed(ctx) => cancel().await.and(Err(ctx.statement.stop_error())),
         Err(error) => Err(failed(ctx, what, error)),
     }
 }

@@ -6,20 +6,21 @@
 //!    table scan, and `text` formats expressions and key ranges.
 //! 4. `traditional` and `json` print that model. `tree` prints the operators themselves.
 //!
-//! `analyze` runs a statement for EXPLAIN ANALYZE. The tests are in the frontend's `explain_mysql.slt`.
+//! `analyze` runs a statement for EXPLAIN ANALYZE. `preview` has the rows for statements that have no plan.
 
 mod access;
 mod analyze;
 mod builder;
 mod json;
 mod model;
+pub mod preview;
 mod range_counts;
 mod text;
 mod traditional;
 mod tree;
 
 use ilmenite_error::{Error, Result};
-use ilmenite_executor::Row;
+use ilmenite_executor::{ResultSink, Row, StatementOutcome};
 use ilmenite_expr::EvalContext;
 use ilmenite_parser::{Explain, ExplainFormat};
 use ilmenite_plan::{PlannedStatement, ResultColumn};
@@ -32,6 +33,23 @@ pub use range_counts::RangeCounts;
 
 /// The columns and rows of an EXPLAIN statement's result.
 pub type ExplainResult = (Vec<ResultColumn>, Vec<Row>);
+
+pub async fn send(
+    columns: Vec<ResultColumn>,
+    rows: Vec<Row>,
+    sink: &mut dyn ResultSink,
+) -> Result<StatementOutcome> {
+    sink.columns(&columns.into()).await?;
+    sink.rows(&rows).await?;
+    Ok(StatementOutcome {
+        rows_sent: Some(rows.len() as u64),
+        ..StatementOutcome::default()
+    })
+}
+
+pub fn text_column(name: &str) -> ResultColumn {
+    traditional::text_column(name, 1024)
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MysqlFormat {
@@ -74,7 +92,7 @@ impl MysqlFormat {
     pub fn columns(self) -> Vec<ResultColumn> {
         match self {
             MysqlFormat::Traditional => traditional::columns(),
-            _ => vec![traditional::text_column("EXPLAIN", 1024)],
+            _ => vec![text_column("EXPLAIN")],
         }
     }
 

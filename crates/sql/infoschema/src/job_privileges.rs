@@ -7,7 +7,7 @@ use ilmenite_alter::{
     AlterAction, DdlStatement, IndexSpec, JobId, PartitionChange, ProgramAction, ProgramChange,
     ScriptSubject, TableName,
 };
-use ilmenite_catalog::{Definer, Name, ProgramKind, RoutineKind, ViewSecurity};
+use ilmenite_catalog::{Name, ProgramKind, RoutineKind, ViewSecurity};
 use ilmenite_ddl::Job;
 use ilmenite_error::Result;
 use ilmenite_plan::Privilege::{self, Alter, Create, Drop, Index, Insert, References, Select};
@@ -77,7 +77,7 @@ pub fn check_statement_privileges(ctx: &SessionContext, statement: &DdlStatement
                 .view
                 .view
                 .iter()
-                .try_for_each(|view| check_definer(ctx, &view.definer))
+                .try_for_each(|view| ctx.check_definer(&view.definer))
         }
         S::CreateView(_) => on_subject(&[Privilege::CreateView]),
         S::DropTables { tables, .. }
@@ -95,12 +95,10 @@ pub fn check_statement_privileges(ctx: &SessionContext, statement: &DdlStatement
             ScriptSubject::Backfill { .. } => on_subject(&[Privilege::Update]),
             ScriptSubject::File(_) | ScriptSubject::Expiry { .. } => on_subject(&[Alter]),
         },
-        S::Registered(job) if job.account == ctx.users.account => match &*job.kind {
-            "backup" => ctx.check(Privilege::BackupAdmin, "", ""),
-            "restore" => ctx.check(Privilege::RestoreAdmin, "", ""),
-            "export" => ctx.check(Privilege::File, "", ""),
-            _ => check_super(ctx),
-        },
+        S::Registered(job) if job.account == ctx.users.account => {
+            let privilege = Privilege::parse(&job.description.privilege).unwrap_or(Privilege::Super);
+            ctx.check(privilege, &database, &subject)
+        }
         S::RecoverTable {
             table: Some(table),
             to,
@@ -123,13 +121,6 @@ pub fn check_statement_privileges(ctx: &SessionContext, statement: &DdlStatement
             .iter()
             .try_for_each(|action| check_action(ctx, table, action)),
         _ => check_super(ctx),
-    }
-}
-
-fn check_definer(ctx: &SessionContext, definer: &Definer) -> Result<()> {
-    match ctx.privileges.is_definer(definer) {
-        true => Ok(()),
-        false => check_super(ctx),
     }
 }
 
@@ -158,7 +149,7 @@ fn check_program(ctx: &SessionContext, change: &ProgramChange) -> Result<()> {
                 Some(now)
                     if now.security == ViewSecurity::Invoker && *security == Some(ViewSecurity::Definer) =>
                 {
-                    check_definer(ctx, &now.context.definer)
+                    ctx.check_definer(&now.context.definer)
                 }
                 _ => Ok(()),
             }
@@ -174,7 +165,7 @@ fn check_program(ctx: &SessionContext, change: &ProgramChange) -> Result<()> {
             ..
         } => on_routine(RoutineKind::Function, name),
         A::AlterEvent { change, .. } => {
-            on_database(Event).and(check_definer(ctx, &change.context.definer))?;
+            on_database(Event).and(ctx.check_definer(&change.context.definer))?;
             change
                 .rename
                 .iter()

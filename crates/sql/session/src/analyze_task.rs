@@ -8,10 +8,8 @@
 //! - `i/analyze/<task><ordinal u32><chunk u32>` holds one chunk of a subtask's partial statistics.
 //!
 //! Partial statistics are written only while `i/analyze/<task>` exists. Cleanup therefore deletes that key
-//! first, and then the chunks together with the task. The requesting node normally cleans up, and
-//! [`DistributedAnalyzer::sweep`] does so if that node fails to.
+//! before the chunks.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -26,10 +24,9 @@ use ilmenite_store::rows::pairs_at;
 use ilmenite_store::{Check, CommitOptions, KeyRange, ScanOptions, StoreRef, Transaction, TxnMode, run_txn};
 use ilmenite_table::{SizedKeyRange, part_bytes};
 use ilmenite_task::{
-    Bottleneck, Cleanup, NOMINAL_SLOTS, Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskId,
-    TaskKind, TaskSpec, TaskState, TaskStatus, Tasks,
+    AwaitedKind, Bottleneck, Cleanup, NOMINAL_SLOTS, Plan, PlanInput, Progress, SubtaskContext, Task,
+    TaskError, TaskId, TaskKind, TaskSpec, TaskState, TaskStatus, Tasks,
 };
-use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -176,6 +173,26 @@ impl AnalyzeKind {
         });
         left.await
     }
+
+    async fn delete_chunks(&self, task: TaskId) -> Result<()> {
+        self.delete(vec![key(task, &[])]).await?;
+        let options = ScanOptions {
+            key_only: true,
+            ..ScanOptions::default()
+        };
+        let (range, ts) = (KeyRange::prefix(&key(task, &[])), self.store.timestamp().await?);
+        let chunks = pairs_at(&self.store, range, ts, options).await?;
+        self.delete(chunks.into_iter().map(|(key, _)| key).collect())
+            .await
+    }
+
+    async fn delete(&self, keys: Vec<Bytes>) -> Result<()> {
+        let deleted = run_txn(&self.store, CommitOptions::default(), |txn| {
+            let keys = keys.clone();
+            async move { keys.into_iter().try_for_each(|key| txn.delete(key, Check::None)) }.boxed()
+        });
+        Ok(deleted.await?)
+    }
 }
 
 #[boxed_async]
@@ -186,6 +203,10 @@ impl TaskKind for AnalyzeKind {
 
     fn steps(&self) -> &'static [&'static str] {
         &["read"]
+    }
+
+    fn awaited(&self) -> Option<&dyn AwaitedKind> {
+        Some(self)
     }
 
     fn is_low_priority(&self) -> bool {
@@ -225,39 +246,34 @@ impl TaskKind for AnalyzeKind {
         Ok(Value::Null)
     }
 
-    /// Does nothing, because the partial statistics are needed after the task ends. They are deleted together
-    /// with the task record.
+    /// Does nothing, because the partial statistics are needed after the task ends. `delete_results` deletes them.
     async fn clean_up(&self, _task: &Task) -> Result<Cleanup, TaskError> {
         Ok(Cleanup::Done)
     }
 }
 
+#[boxed_async]
+impl AwaitedKind for AnalyzeKind {
+    fn request_key(&self, task: TaskId) -> Bytes {
+        key(task, &[])
+    }
+
+    fn requester(&self, request: &[u8]) -> Option<String> {
+        String::from_utf8(request.to_vec()).ok()
+    }
+
+    async fn delete_results(&self, task: &Task) -> Result<(), TaskError> {
+        self.delete_chunks(task.id).await.map_err(failed)
+    }
+}
+
 /// The requesting side of distributed ANALYZE, which submits tasks and merges their results.
-pub struct DistributedAnalyzer {
-    catalog: Arc<Catalog>,
-    tasks: Arc<Tasks>,
-    /// The keys of the tasks that a statement or auto-analyze on this node is waiting for.
-    awaited: Mutex<BTreeSet<String>>,
+pub(crate) struct DistributedAnalyzer<'a> {
+    pub catalog: &'a Catalog,
+    pub tasks: &'a Arc<Tasks>,
 }
 
-/// A guard that marks the task with this key as awaited until it is dropped.
-struct AwaitedTaskGuard<'a>(&'a DistributedAnalyzer, String);
-
-impl Drop for AwaitedTaskGuard<'_> {
-    fn drop(&mut self) {
-        self.0.awaited.lock().remove(&self.1);
-    }
-}
-
-impl DistributedAnalyzer {
-    pub(crate) fn new(catalog: Arc<Catalog>, tasks: Arc<Tasks>) -> Self {
-        DistributedAnalyzer {
-            catalog,
-            tasks,
-            awaited: Mutex::default(),
-        }
-    }
-
+impl DistributedAnalyzer<'_> {
     /// Collects statistics on all nodes, and calls `seen` with the number of rows scanned so far. Returns
     /// `None` if distributing the work would not help.
     pub(crate) async fn gather(
@@ -296,14 +312,15 @@ impl DistributedAnalyzer {
             service_scope,
             ..TaskSpec::default()
         };
-        self.awaited.lock().insert(spec.key.clone());
-        let _awaited = AwaitedTaskGuard(self, spec.key.clone());
-        let id = self.submit(spec).await?;
-        let found = self.add_up(id, of, survey, seen).await;
-        if let Err(error) = self.clear(id).await {
-            tracing::warn!(task = id, %error, "cannot clean up an ANALYZE task; will retry later");
-        }
-        found.map(Some)
+        let requester = self.catalog.node_id().to_owned().into();
+        let task = self
+            .tasks
+            .submit_awaited(spec, requester)
+            .await
+            .map_err(of_framework)?;
+        let found = self.add_up(task.id, of, survey, seen).await?;
+        task.release().await;
+        Ok(Some(found))
     }
 
     /// Returns whether other kinds of distributed task, such as index builds or backups, are active. ANALYZE
@@ -312,23 +329,6 @@ impl DistributedAnalyzer {
         let tasks = self.tasks.list().await.map_err(of_framework)?;
         let works = |task: &Task| !task.state.is_final() && task.state != TaskState::Paused;
         Ok(tasks.iter().any(|task| task.kind != KIND && works(task)))
-    }
-
-    async fn submit(&self, spec: TaskSpec) -> Result<TaskId> {
-        let options = self.catalog.commit_options()?;
-        let submitted = run_txn(self.catalog.store(), options, |txn| {
-            let (tasks, spec) = (self.tasks.clone(), spec.clone());
-            let asker = self.catalog.node_id().to_owned();
-            async move {
-                let id = tasks.put(txn, spec).await?;
-                txn.put(key(id, &[]), asker, Check::Unchanged)?;
-                Ok::<_, ilmenite_task::Error>(id)
-            }
-            .boxed()
-        });
-        let id = submitted.await.map_err(of_framework)?;
-        self.tasks.wake();
-        Ok(id)
     }
 
     /// Waits for the task to finish and merges its partial statistics.
@@ -391,69 +391,5 @@ impl DistributedAnalyzer {
     async fn until_changed(&self, table: &TableInfo) {
         let mut versions = self.catalog.changed();
         while self.is_unchanged(table) && versions.changed().await.is_ok() {}
-    }
-
-    /// Removes an ANALYZE task that no statement is waiting for, with its partial statistics. A task that is
-    /// still running must be cancelled first, which only the DDL owner can do, and is removed by a later
-    /// call.
-    async fn clear(&self, id: TaskId) -> Result<()> {
-        let store = self.catalog.store();
-        let taken_back = run_txn(store, CommitOptions::default(), |txn| {
-            async move { txn.delete(key(id, &[]), Check::None) }.boxed()
-        });
-        taken_back.await?;
-        let Some(TaskStatus { task, .. }) = self.tasks.get(id).await.map_err(of_framework)? else {
-            return Ok(());
-        };
-        if !task.state.is_final() {
-            if let Some(term) = self.catalog.owner_term() {
-                let why = TaskError::new(
-                    ErrorClass::Cancelled,
-                    "the ANALYZE task was abandoned by the node that requested it",
-                );
-                self.tasks.cancel(id, why, &term).await.map_err(of_framework)?;
-            }
-            return Ok(());
-        }
-        let options = ScanOptions {
-            key_only: true,
-            ..ScanOptions::default()
-        };
-        let (range, ts) = (KeyRange::prefix(&key(id, &[])), store.timestamp().await?);
-        let chunks = pairs_at(store, range, ts, options).await?;
-        let forgotten = run_txn(store, CommitOptions::default(), |txn| {
-            let (tasks, task, chunks) = (self.tasks.clone(), task.clone(), chunks.clone());
-            async move {
-                for (key, _) in chunks {
-                    txn.delete(key, Check::None)?;
-                }
-                tasks.forget(txn, &task).await
-            }
-            .boxed()
-        });
-        forgotten.await.map_err(of_framework)
-    }
-
-    /// Removes abandoned ANALYZE tasks. Each node removes the tasks that it submitted and no longer awaits,
-    /// and the DDL owner removes the tasks of dead nodes.
-    pub async fn sweep(&self) -> Result<()> {
-        let mut tasks = self.tasks.list().await.map_err(of_framework)?;
-        tasks.retain(|task| task.kind == KIND);
-        for task in tasks {
-            let asker = self.catalog.store().newest(&key(task.id, &[])).await?;
-            let is_asker = |node: &str| asker.as_deref() == Some(node.as_bytes());
-            let is_abandoned = if is_asker(self.catalog.node_id()) {
-                !self.awaited.lock().contains(&task.key)
-            } else if self.catalog.owner_term().is_some() {
-                let nodes = self.catalog.live_nodes().await?;
-                !nodes.iter().any(|node| is_asker(&node.id))
-            } else {
-                false
-            };
-            if is_abandoned {
-                self.clear(task.id).await?;
-            }
-        }
-        Ok(())
     }
 }

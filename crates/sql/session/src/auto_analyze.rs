@@ -14,6 +14,7 @@ use ilmenite_stats::write_counters::{self, AnalyzeCheckpoint, WriteCounters};
 use ilmenite_stats::{SAMPLE_BYTES, StatisticsCollector, StatisticsDetail, TableStatistics, TableSurvey};
 use tokio_util::sync::CancellationToken;
 
+use crate::analyze_task::DistributedAnalyzer;
 use crate::node_services::NodeServices;
 
 /// The interval at which modified row counts are flushed to the store and tables are checked for stale
@@ -239,7 +240,11 @@ pub fn gather_on_all_nodes<'a>(
         if engine.catalog.is_alone() || !engine.globals.flag("tidb_enable_dist_task") {
             return Ok(None);
         }
-        Box::pin(engine.analyses.gather(gathering, survey, seen)).await
+        let analyzer = DistributedAnalyzer {
+            catalog: &engine.catalog,
+            tasks: &engine.node.tasks,
+        };
+        Box::pin(analyzer.gather(gathering, survey, seen)).await
     })
 }
 

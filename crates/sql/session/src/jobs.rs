@@ -1,5 +1,7 @@
 //! The session's side of a durable job: the settings that the job takes from it, and the wait for the job.
 
+pub mod registered;
+
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -8,8 +10,10 @@ use ilmenite_ddl::Ddl;
 use ilmenite_error::{Error, Result, WarningLevel};
 use ilmenite_executor::{ResultSink, StatementContext, StatementOutcome, StopReason};
 use ilmenite_expr::SqlMode;
+use ilmenite_parser::literal_value;
+use ilmenite_parser::sql::Expr;
 use ilmenite_types::{Datum, portable_zone_name};
-use ilmenite_vars::Scope;
+use ilmenite_vars::{Scope, SetValue, find};
 
 use crate::context::SessionContext;
 use crate::rowset::{RowSet, int_column};
@@ -91,10 +95,10 @@ pub fn runs_async(ctx: &SessionContext) -> Result<bool> {
     Ok(!ctx.table_locks.hold() && &*ctx.variable("ilmenite_ddl_async", Scope::Any)? == "ON")
 }
 
-/// Sends the result of a statement that does not wait for its job.
-pub async fn send_job_id(id: JobId, sink: &mut dyn ResultSink) -> Result<StatementOutcome> {
+/// Sends the result of a statement that does not wait for its jobs.
+pub async fn send_job_ids(ids: &[JobId], sink: &mut dyn ResultSink) -> Result<StatementOutcome> {
     let mut answer = RowSet::new(vec![int_column("JOB_ID")]);
-    answer.rows.push(vec![Datum::Int(id)]);
+    answer.rows.extend(ids.iter().map(|id| vec![Datum::Int(*id)]));
     answer.send(sink).await
 }
 
@@ -105,8 +109,7 @@ pub async fn wait_for_end(ctx: &mut SessionContext, id: JobId, locks: bool) -> R
     let following = Box::pin(follow(&ddl, id, &ctx.statement));
     let waited = beside(ddl.wait(id, &ctx.statement.cancel), following).await;
     // The session of a file is also killed when its job pauses or moves, and only the file's rollback cancels a step.
-    let is_cancelled =
-        || ctx.statement.stop_reason() == Some(StopReason::Killed) && ctx.txn.recorder.is_none();
+    let is_cancelled = || is_killed(ctx) && ctx.txn.recorder.is_none();
     let outcome = match waited {
         Err(DdlError::Detached { .. }) if locks || is_cancelled() => {
             for (_, result) in ddl.cancel(&[id]).await {
@@ -143,6 +146,10 @@ pub async fn wait_for_end(ctx: &mut SessionContext, id: JobId, locks: bool) -> R
     Ok(())
 }
 
+pub fn is_killed(ctx: &SessionContext) -> bool {
+    ctx.statement.stop_reason() == Some(StopReason::Killed)
+}
+
 /// Runs `work` to completion while also polling `meanwhile`, a future that never finishes.
 pub async fn beside<T>(work: impl Future<Output = T>, meanwhile: impl Future<Output = Infallible>) -> T {
     tokio::select! {
@@ -158,6 +165,7 @@ async fn follow(ddl: &Ddl, id: JobId, statement: &StatementContext) -> Infallibl
         tokio::time::sleep(EVERY).await;
         // Ignore store errors here. The wait for the job reports them.
         if let Ok(Some(job)) = ddl.job(id).await {
+            statement.progress.set_rows(job.row_count);
             *statement.progress.build.lock() = job.progress.map(|build| (build.phase, build.percent));
         }
     }
@@ -172,4 +180,24 @@ pub async fn report(statement: &StatementContext, sink: &mut dyn ResultSink) -> 
             sink.progress(phase, percent).await;
         }
     }
+}
+
+/// Validates an option of IMPORT INTO or ADMIN ALTER DDL JOBS by the rules of the system variable that
+/// supplies its default. An out-of-range value is an error and is not clamped.
+pub fn option_value(variable: &str, value: &Option<Expr>) -> Result<Option<u64>> {
+    let Some(expr) = value else {
+        return Ok(None);
+    };
+    let (_, def) = find(variable)?;
+    let literal = literal_value(expr).ok_or_else(|| Error::wrong_value_for_variable(variable, expr))?;
+    let value = SetValue::from_datum(&literal);
+    let normalized = def.normalize(&value)?;
+    if normalized.clamped {
+        return Err(Error::wrong_value_for_variable(variable, value.text()));
+    }
+    normalized
+        .text
+        .parse()
+        .map(Some)
+        .map_err(|_| Error::wrong_value_for_variable(variable, value.text()))
 }

@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-use crate::analyze_task::{AnalyzeKind, DistributedAnalyzer};
+use crate::analyze_task::AnalyzeKind;
 use crate::auto_analyze;
 use crate::bindings::Bindings;
 use crate::connection_ids::ConnectionIds;
@@ -147,7 +147,6 @@ pub struct NodeServices {
     pub catalog: Arc<Catalog>,
     pub ddl: Arc<Ddl>,
     pub node: Node,
-    pub analyses: DistributedAnalyzer,
     pub importer: Arc<Importer>,
     pub files: Arc<FilePolicy>,
     given: Vec<NodeSetting>,
@@ -258,7 +257,6 @@ impl NodeServices {
                 followed: Arc::new(FollowedState::new(node.catalog.clone(), node.ddl.clone())),
                 user_locks: shared.user_locks,
                 row_locks: RowLocks::new(node.catalog.clone(), shared.registry.clone(), globals.clone()),
-                analyses: DistributedAnalyzer::new(node.catalog.clone(), node.tasks.clone()),
                 importer,
                 node,
                 keys: crate::secrets::KeyFiles::new(&config.durable_dir),
@@ -443,9 +441,6 @@ impl NodeServices {
                 && let Err(e) = remove_abandoned(&engine).await
             {
                 tracing::warn!(error = %e, "cannot remove the temporary tables of closed sessions; will retry");
-            }
-            if let Err(e) = engine.analyses.sweep().await {
-                tracing::warn!(error = %e, "cannot remove abandoned ANALYZE tasks; will retry");
             }
             if let Err(e) = release_abandoned(&engine).await {
                 tracing::warn!(error = %e, "cannot unlock the tables locked by closed sessions; will retry");

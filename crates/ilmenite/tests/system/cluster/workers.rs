@@ -148,7 +148,7 @@ async fn a_worker_runs_imports_validation_backups_restores_and_exports() {
 }
 
 /// Only a table of 256 MiB is distributed, so this test belongs to the long tier. In the fast tier, the
-/// `frontend` crate tests the same on a store that exaggerates its sizes.
+/// `sql-tests` crate tests the same on a store that exaggerates its sizes.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: writes a table of 300 MB"]
 async fn long_tier_a_worker_analyzes_a_large_table() {

@@ -13,6 +13,7 @@ use ilmenite_auth::quote::authorization;
 use ilmenite_base::clock;
 use ilmenite_catalog::{EventStatus, Name, ProgramContext};
 use ilmenite_error::{Result, code};
+use ilmenite_session::jobs::job_settings;
 use mysql_async::Conn;
 
 use crate::check::{has_global_privilege, own_grants};
@@ -239,7 +240,7 @@ async fn set_status(run: &Run, name: &ObjectName, status: EventStatus) -> Result
     let Some(event) = event.filter(|event| event.status != status) else {
         return Ok(());
     };
-    let mut settings = run.context.session().await?.job_settings()?;
+    let mut settings = job_settings(run.context.session().await?.context())?;
     settings.session = None;
     if status == EventStatus::Enabled {
         // A job of the replica could not enable an event.

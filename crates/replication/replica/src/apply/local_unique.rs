@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use ilmenite_alter::schema::index_spec;
 use ilmenite_alter::{AlterAction, DdlError, DdlStatement, JobOrigin, JobRequest, JobSettings, TableName};
+use ilmenite_auth::quote::identifier;
 use ilmenite_base::{ErrorClass, clock};
 use ilmenite_catalog::{IndexId, IndexInfo, SchemaState, TableId, TableInfo};
 use ilmenite_error::{Error, Result};
@@ -51,7 +52,7 @@ impl Violation {
     /// Returns a job that applies `action` to the violated index. `clause` is the action's SQL text.
     fn job(&self, action: AlterAction, clause: &str, origin: JobOrigin) -> JobRequest {
         let ReplicaDuplicate { database, table, .. } = &self.report;
-        let name = format!("{}.{}", quoted(database), quoted(table));
+        let name = format!("{}.{}", identifier(database), identifier(table));
         JobRequest {
             statement: DdlStatement::AlterTable {
                 table: TableName::new(database, table),
@@ -66,10 +67,6 @@ impl Violation {
             },
         }
     }
-}
-
-fn quoted(name: &str) -> String {
-    format!("`{}`", name.replace('`', "``"))
 }
 
 /// Reports the duplicate, and returns once writers no longer add entries to the index.
@@ -88,7 +85,7 @@ pub(super) async fn withdraw(engine: &Arc<NodeServices>, violation: &Violation) 
         fail_builds(engine, table, index, &violation.report).await?;
         match drop_job {
             None if index.state == SchemaState::Public => {
-                let clause = format!("DROP INDEX {}", quoted(&index.name.original));
+                let clause = format!("DROP INDEX {}", identifier(&index.name.original));
                 let action = AlterAction::DropIndex {
                     name: index.name.clone(),
                     if_exists: true,
@@ -101,7 +98,7 @@ pub(super) async fn withdraw(engine: &Arc<NodeServices>, violation: &Violation) 
             Some(id) => {
                 let job = engine.ddl.job_details(id).await?;
                 if let Some(job) = job.filter(|job| job.state.is_finished()) {
-                    job.error.map_or(Ok(()), Err)?;
+                    job.record.error.map_or(Ok(()), Err)?;
                     // The index remains if it was renamed while the job was queued.
                     drop_job = None;
                 }
@@ -195,12 +192,12 @@ fn non_unique(table: &TableInfo, index: &IndexInfo, violation: &Violation) -> Op
     let parts = spec.columns.iter().map(|part| {
         let key = match (&part.expression, part.length) {
             (Some(expression), _) => format!("({expression})"),
-            (None, Some(length)) => format!("{}({length})", quoted(&part.column.original)),
-            (None, None) => quoted(&part.column.original),
+            (None, Some(length)) => format!("{}({length})", identifier(&part.column.original)),
+            (None, None) => identifier(&part.column.original),
         };
         key + if part.descending { " DESC" } else { "" }
     });
     let parts = parts.collect::<Vec<_>>().join(", ");
-    let clause = format!("ADD INDEX {} ({parts})", quoted(&index.name.original));
+    let clause = format!("ADD INDEX {} ({parts})", identifier(&index.name.original));
     Some(violation.job(AlterAction::AddIndex(spec), &clause, JobOrigin::Local))
 }

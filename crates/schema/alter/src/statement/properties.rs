@@ -405,8 +405,8 @@ impl DdlStatement {
             DdlStatement::LockTables { tables } => {
                 tables.first().map(|(name, _)| names(name)).unwrap_or_default()
             }
+            DdlStatement::Registered(job) => job.description.table.as_ref().map(names).unwrap_or_default(),
             DdlStatement::LockAllTables
-            | DdlStatement::Registered(_)
             | DdlStatement::UnlockTables { .. }
             | DdlStatement::SetReadOnly { .. } => Default::default(),
         }

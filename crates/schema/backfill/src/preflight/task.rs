@@ -9,7 +9,9 @@ use ilmenite_catalog::TableId;
 use ilmenite_codec::record_range;
 use ilmenite_sort::{RunSet, RunSurvey};
 use ilmenite_store::KeyRange;
-use ilmenite_task::{Cleanup, GatherInput, Plan, PlanInput, SubtaskContext, Task, TaskError, TaskKind};
+use ilmenite_task::{
+    AwaitedKind, Cleanup, GatherInput, Plan, PlanInput, SubtaskContext, Task, TaskError, TaskKind,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -122,6 +124,10 @@ impl TaskKind for PreflightKind {
 
     fn steps(&self) -> &'static [&'static str] {
         STEPS
+    }
+
+    fn awaited(&self) -> Option<&dyn AwaitedKind> {
+        Some(self)
     }
 
     /// Each attempt writes only its own objects.

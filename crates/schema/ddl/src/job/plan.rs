@@ -1,7 +1,7 @@
 //! The table of stages: for each kind of job, its stages in order and its irreversible step.
 //!
 //! A job's first step chooses a `JobPlan`. The driver, the rollback and the dry run of a preview then all
-//! follow that plan's row. `worker::outcome` maps each stage to its action. Only this module assigns a job's
+//! follow that plan's row. `worker::action` maps each stage to its action. Only this module assigns a job's
 //! stage.
 
 use ilmenite_alter::{AlterAction, VerifyLevel};

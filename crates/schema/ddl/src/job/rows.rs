@@ -1,11 +1,8 @@
-//! Reads and writes jobs and their related rows in the store.
+//! Reads and writes the rows that belong to schema changes. `ilmenite_job::queue` has the rows of the jobs themselves.
 //!
 //! | Key | Value |
 //! |---|---|
-//! | `i/ddl/job/<id>` | An active `Job`, as JSON |
-//! | `i/ddl/history/<id>` | A finished job |
 //! | `i/ddl/storage/<id>` | An active job's object storage URI, with credentials; never displayed |
-//! | `i/ddl/source/<id>` | The URI of an import's files, a script's text or a registered kind's state; never displayed |
 //! | `i/ddl/delete_range/<id>/<n>` | A key range to delete once the job is in the history |
 //! | `i/ddl/dropped/<table id>` | A dropped table that can be recovered |
 //! | `i/ddl/dropped_program/<id><program id>` | A routine or event of a database that can be recovered |
@@ -16,34 +13,26 @@
 //! | `i/ddl/skipped/<object>` | An object of a replication source that was not created here |
 //! | `i/ddl/published` | The job that published the latest change, while the binary log is on |
 //!
-//! Numbers in keys are big-endian. Every update of an active job's row is a compare-and-swap against the
-//! bytes that were read, so the worker, an ADMIN command and a former owner never overwrite each other's
-//! changes.
+//! Numbers in keys are big-endian.
 
 use bytes::Bytes;
 use ilmenite_alter::{JobId, Result};
-use ilmenite_backfill::job_rows::{self, JOB_PREFIX, prefixed_key};
-pub(crate) use ilmenite_backfill::job_rows::{job_key, source_key, storage_key};
+use ilmenite_backfill::job_rows;
+pub(crate) use ilmenite_backfill::job_rows::storage_key;
 use ilmenite_base::{JsonCodec, json_codec};
 use ilmenite_catalog::{IndexId, Name, SchemaInfo, TableId, TableInfo};
-use ilmenite_store::rows::{
-    self, ConditionalWrite, ConditionalWriteOutcome, MetadataRowQueue, StoredMetadataRow,
-};
+use ilmenite_job::queue::{self, HISTORY_PREFIX, JOB_PREFIX, history_key, job_key, prefixed_key};
+use ilmenite_store::rows::{self, ConditionalWrite, MetadataRowQueue, StoredMetadataRow};
 use ilmenite_store::{CommitOptions, KeyRange, ScanOptions, StoreRef};
 use ilmenite_task::TaskId;
 use serde::{Deserialize, Serialize};
 
-use super::{Job, JobList, JobRecord, UnreadableJob};
+use super::{DecodedJob, Job, JobList, UnreadableJob};
 
-const HISTORY_PREFIX: &[u8] = b"i/ddl/history/";
 pub(crate) const SAMPLES_PREFIX: &[u8] = b"i/ddl/samples/";
 const SWEEP_PREFIX: &[u8] = b"i/ddl/sweep/";
 const DROPPED_PREFIX: &[u8] = b"i/ddl/dropped/";
 pub(crate) const DELETE_RANGE_PREFIX: &[u8] = b"i/ddl/delete_range/";
-
-pub(crate) fn history_key(id: JobId) -> Bytes {
-    prefixed_key(HISTORY_PREFIX, id)
-}
 
 pub(crate) fn samples_key(id: JobId) -> Bytes {
     prefixed_key(SAMPLES_PREFIX, id)
@@ -182,19 +171,18 @@ impl JobStore {
     }
 
     pub(crate) async fn job(&self, id: JobId) -> Result<Option<StoredMetadataRow<Job>>> {
-        Ok(rows::read(&self.store, job_key(id)).await?)
+        queue::active(&self.store, id).await
     }
 
     pub(crate) async fn history(&self, id: JobId) -> Result<Option<Job>> {
-        let row: Option<StoredMetadataRow<Job>> = rows::read(&self.store, history_key(id)).await?;
-        Ok(row.map(|row| row.value))
+        queue::finished(&self.store, id).await
     }
 
     /// Returns all active jobs in id order.
     pub(crate) async fn active(&self) -> Result<JobList> {
         Ok(self
             .queue
-            .rows::<JobRecord>(&self.store)
+            .rows::<DecodedJob>(&self.store)
             .await?
             .into_iter()
             .collect())
@@ -216,7 +204,7 @@ impl JobStore {
         id: JobId,
     ) -> Result<Option<(StoredMetadataRow<UnreadableJob>, bool)>> {
         for (key, is_active) in [(job_key(id), true), (history_key(id), false)] {
-            if let Some(row) = rows::read::<JobRecord>(&self.store, key).await? {
+            if let Some(row) = rows::read::<DecodedJob>(&self.store, key).await? {
                 return Ok(JobList::from_iter([row])
                     .unreadable
                     .pop()
@@ -233,7 +221,7 @@ impl JobStore {
             limit,
             ..Default::default()
         };
-        let rows = rows::scan::<JobRecord>(&self.store, KeyRange::prefix(HISTORY_PREFIX), options).await?;
+        let rows = rows::scan::<DecodedJob>(&self.store, KeyRange::prefix(HISTORY_PREFIX), options).await?;
         Ok(rows.into_iter().collect())
     }
 
@@ -295,19 +283,6 @@ impl JobStore {
 
     pub(crate) async fn source_uri(&self, id: JobId) -> Result<Option<String>> {
         job_rows::source_uri(&self.store, id).await
-    }
-
-    /// Writes the updated job if its row is unchanged since it was read. Returns `false` if the row has
-    /// changed.
-    pub(crate) async fn replace(
-        &self,
-        old: &StoredMetadataRow<Job>,
-        new: &Job,
-        options: CommitOptions,
-    ) -> Result<bool> {
-        let mut change = ConditionalWrite::default();
-        change.replace(old, new)?;
-        Ok(change.commit(&self.store, options).await? == ConditionalWriteOutcome::Written)
     }
 
     /// Stores the time of the next cleanup pass over a finished task's objects, or deletes the schedule after

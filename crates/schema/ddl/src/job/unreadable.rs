@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::{Job, JobStage};
 
 /// The value of a job's row. Decoding it never fails, so that one row cannot hide the others.
-pub(crate) enum JobRecord {
+pub(crate) enum DecodedJob {
     Readable(Box<Job>),
     Unreadable(UnreadableJob),
 }
@@ -27,11 +27,11 @@ pub(crate) struct UnreadableJob {
     involving: Option<Vec<InvolvedObject>>,
 }
 
-impl JsonCodec for JobRecord {
+impl JsonCodec for DecodedJob {
     fn to_json(&self) -> serde_json::Result<Vec<u8>> {
         match self {
-            JobRecord::Readable(job) => job.to_json(),
-            JobRecord::Unreadable(job) => Err(serde_json::Error::custom(&job.error)),
+            DecodedJob::Readable(job) => job.to_json(),
+            DecodedJob::Unreadable(job) => Err(serde_json::Error::custom(&job.error)),
         }
     }
 
@@ -40,11 +40,11 @@ impl JsonCodec for JobRecord {
             T::deserialize(&record[name]).unwrap_or_default()
         }
         let error = match Job::from_json(text) {
-            Ok(job) => return Ok(JobRecord::Readable(Box::new(job))),
+            Ok(job) => return Ok(DecodedJob::Readable(Box::new(job))),
             Err(error) => error.to_string(),
         };
         let record = Value::from_json(text).unwrap_or_default();
-        Ok(JobRecord::Unreadable(UnreadableJob {
+        Ok(DecodedJob::Unreadable(UnreadableJob {
             error,
             schema_name: field(&record, "schema_name"),
             table_name: field(&record, "table_name"),
@@ -62,17 +62,17 @@ pub(crate) struct JobList {
     pub unreadable: Vec<(JobId, StoredMetadataRow<UnreadableJob>)>,
 }
 
-impl FromIterator<StoredMetadataRow<JobRecord>> for JobList {
-    fn from_iter<I: IntoIterator<Item = StoredMetadataRow<JobRecord>>>(rows: I) -> Self {
+impl FromIterator<StoredMetadataRow<DecodedJob>> for JobList {
+    fn from_iter<I: IntoIterator<Item = StoredMetadataRow<DecodedJob>>>(rows: I) -> Self {
         let mut list = JobList::default();
         for StoredMetadataRow { key, raw, value } in rows {
             match value {
-                JobRecord::Readable(job) => list.jobs.push(StoredMetadataRow {
+                DecodedJob::Readable(job) => list.jobs.push(StoredMetadataRow {
                     key,
                     raw,
                     value: *job,
                 }),
-                JobRecord::Unreadable(value) => {
+                DecodedJob::Unreadable(value) => {
                     let id = key.last_chunk().map_or(0, |id| JobId::from_be_bytes(*id));
                     list.unreadable.push((id, StoredMetadataRow { key, raw, value }));
                 }

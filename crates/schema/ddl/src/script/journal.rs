@@ -6,9 +6,9 @@
 
 use bytes::Bytes;
 use ilmenite_alter::{DdlError, JobId, JobWarning, Result, ScriptRun, TableName};
-use ilmenite_backfill::job_rows::prefixed_key;
 use ilmenite_base::{ErrorClass, json_codec};
 use ilmenite_catalog::{Catalog, TableId, TableInfo};
+use ilmenite_job::queue::prefixed_key;
 use ilmenite_store::rows::{self, StoredMetadataRow, encode};
 use ilmenite_store::{Check, KeyRange, Precondition, ScanOptions, StoreRef, Timestamp, Transaction, TxnMode};
 use serde::{Deserialize, Serialize};

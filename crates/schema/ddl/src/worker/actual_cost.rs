@@ -3,10 +3,10 @@
 use ilmenite_backfill::BackfillTotals;
 use ilmenite_backfill::meta::{BuildMeta, FINISH_KIND, READ_STEP};
 use ilmenite_backfill::shuffle::READ_LOST_STEP;
+use ilmenite_job::StepResult;
 use ilmenite_task::{StepProgress, Task};
 
 use super::Worker;
-use super::outcome::StepResult;
 use crate::estimate::build_history::BuildHistory;
 use crate::job::{BuildCost, Job};
 

@@ -68,7 +68,7 @@ impl Step<'_> {
         let adds_index = self.job.builds_indexes();
         let adds_column = self.job.subjobs.iter().any(|s| s.added_column().is_some());
         for subjob in &self.job.subjobs {
-            self.job.warnings.extend(subjob.skipped.clone());
+            self.job.record.warnings.extend(subjob.skipped.clone());
         }
         let is_new = |index: &IndexInfo| before.index_by_id(index.id).is_none();
         self.job

@@ -21,7 +21,7 @@ use ilmenite_store::rows::{self, encode};
 use ilmenite_store::{Check, StoreRef, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::outcome::StepAction;
+use super::action::StepAction;
 use super::step::Step;
 use super::step_catalog::StepCatalog;
 use crate::job::{Job, JobStage, JobState, job_key};

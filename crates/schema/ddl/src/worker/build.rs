@@ -11,6 +11,7 @@ use ilmenite_backfill::{BackfillTotals, FinishTotals};
 use ilmenite_base::{ErrorClass, JsonCodec};
 use ilmenite_catalog::{OwnerTerm, TableInfo, directory_of};
 use ilmenite_error::{Error, code};
+use ilmenite_job::{StepError, StepResult};
 use ilmenite_store::rows::{StoredMetadataRow, encode};
 use ilmenite_store::{Check, EntryDigest, GcHold, Timestamp, Transaction};
 use ilmenite_table::whole_tables;
@@ -18,8 +19,8 @@ use ilmenite_task::{Task, TaskError, TaskSpec, TaskState, TaskStatus};
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
+use super::action::StepAction;
 use super::import::{record_import_totals, restart_with_shadow_table, restart_with_sort};
-use super::outcome::{StepAction, StepError, StepResult};
 use crate::job::{Job, JobStage, JobState, ObjectSweep, VerifiedIndex, hold_job, hold_prefix, sweep_key};
 
 /// The interval at which to check that the node to which a task is pinned is still alive.

@@ -70,6 +70,16 @@ impl OwnerService for Reaper {
             let _ = tokio::time::timeout(self.worker.poll, self.ended.notified()).await;
         })
     }
+
+    /// Cleans up the sort directory, which no other node can do.
+    fn between_terms(&mut self) -> BoxFuture<'_, ServiceResult> {
+        Box::pin(async move {
+            loop {
+                self.worker.scrub_scratch().await?;
+                tokio::time::sleep(SCRUB_INTERVAL).await;
+            }
+        })
+    }
 }
 
 /// The service that deletes the files that finished tasks left in object storage, releases the snapshots that
@@ -117,10 +127,6 @@ impl Worker {
             short_since: None,
         };
         self.catalog.spawn_periodic("DDL sweeper", &self.stop, sweeper);
-        // Only this node can clean up its local sort directory, so it does that even if it is not the owner.
-        if let Err(error) = self.scrub_scratch().await {
-            tracing::warn!(%error, "failed to remove leftover files from the sort directory at startup");
-        }
         let mut reaper = Reaper {
             worker: self.clone(),
             ended: self.ended.subscribe(),
@@ -313,6 +319,9 @@ impl Worker {
     async fn scrub_scratch(&self) -> Result<()> {
         let storage = self.backfill.scratch()?;
         let listed = self.backfill.tasks_with_objects(&storage).await?;
+        if listed.is_empty() {
+            return Ok(());
+        }
         let tasks: Vec<Task> = self.tasks.list().await?;
         for id in listed {
             if !tasks.iter().any(|task| task.id == id && !task.state.is_final()) {

@@ -5,11 +5,12 @@ use std::time::Duration;
 use ilmenite_alter::DdlStatement;
 use ilmenite_base::{ErrorClass, RetryPolicy};
 use ilmenite_catalog::OwnerTerm;
+use ilmenite_job::{StepError, StepResult};
 use ilmenite_store::rows::{StoredMetadataRow, encode};
 use ilmenite_store::{Check, Timestamp, Transaction, TxnMode};
 
 use super::Worker;
-use super::outcome::{StepAction, StepError, StepResult};
+use super::action::StepAction;
 use super::step::Step;
 use super::step_catalog::StepCatalog;
 use crate::job::{EventKind, Job, JobStage, JobState};
@@ -145,22 +146,13 @@ impl Worker {
         Ok(job)
     }
 
-    /// Commits a step, provided that the job's row is unchanged and that the owner's term and the node's
-    /// lease are still valid.
     pub(super) async fn commit(
         &self,
-        mut txn: Transaction,
+        txn: Transaction,
         stored: &StoredMetadataRow<Job>,
         term: &OwnerTerm,
     ) -> StepResult<()> {
-        for condition in [stored.unchanged(), term.guard()] {
-            txn.require(condition.key, condition.value);
-        }
-        let committed = txn.commit(self.catalog.commit_options()?).await;
-        if matches!(committed, Err(ilmenite_store::Error::CommitTooLate { .. })) {
-            self.catalog.lease_refused();
-        }
-        committed?;
+        ilmenite_job::queue::commit_step(&self.catalog, txn, stored, term).await?;
         crate::failpoint("ddl::step::after")?;
         Ok(())
     }

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use ilmenite_alter::DdlError;
+use ilmenite_job::{StepError, StepResult};
 use ilmenite_table::DefaultFill;
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
-use super::outcome::{StepError, StepResult};
 use crate::job::Job;
 
 impl Worker {

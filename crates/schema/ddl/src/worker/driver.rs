@@ -1,95 +1,114 @@
-//! Drives one job from its current stage until it moves to the history.
+//! Chooses and runs the next step of a job, from its current stage until it moves to the history.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use ilmenite_alter::{AlterAction, DdlError, JobId};
+use ilmenite_alter::{AlterAction, DdlError, JobId, Result};
 use ilmenite_base::ErrorClass;
+use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::OwnerTerm;
+use ilmenite_job::{DriverControl, JobDriver, RunningJob, StepError, StepResult};
 use ilmenite_store::rows::{StoredMetadataRow, encode};
 use ilmenite_store::{Check, Timestamp, Transaction, TxnMode};
-use ilmenite_task::TaskError;
+use ilmenite_task::{RetryStatus, TaskError};
 use tokio::sync::SetOnce;
 use tokio_util::sync::CancellationToken;
 
-use super::failure::StepFailures;
+use super::Worker;
+use super::action::StepAction;
 use super::lock_attempts::WaitHistory;
-use super::outcome::{StepAction, StepError, StepResult};
-use super::{RunningJob, Worker};
 use crate::host::JobHost;
 use crate::job::{
     EventKind, Job, JobStage, JobState, JobType, Rollback, StageJump, history_key, job_key, source_key,
     storage_key,
 };
 
-/// The delay before rereading a job's row that was changed concurrently.
-const CONFLICT_PAUSE: Duration = Duration::from_millis(5);
-/// The time that an interrupted step has to notice the interrupt, before it is abandoned.
-const INTERRUPT_GRACE: Duration = Duration::from_secs(3);
 /// The time for which one attempt of a step waits for the node's SQL layer to start.
 const HOST_TIMEOUT: Duration = Duration::from_secs(10);
 
-impl Worker {
-    /// Runs a job's steps until the job finishes or pauses, or the owner's term ends. `is_unstarted` means
-    /// that the job bypassed the queue order, only to be paused or cancelled before its first step.
-    pub(super) async fn drive(&self, id: JobId, term: OwnerTerm, live: &RunningJob, is_unstarted: bool) {
-        let mut waits = WaitHistory::default();
-        let mut failures = StepFailures::default();
-        loop {
-            let interrupt = live.arm();
-            if self.stop.is_cancelled() || !self.catalog.owner_term().is_some_and(|now| now == term) {
-                return;
-            }
-            let stored = match self.rows.job(id).await {
-                Ok(Some(stored)) => stored,
-                Ok(None) => return,
-                Err(error) => {
-                    if !self.back_off(&mut failures, &error, &interrupt).await {
-                        return;
-                    }
-                    continue;
-                }
-            };
-            let job = &stored.value;
-            live.status.lock().seen = job.state;
-            live.status.lock().seen_force.clone_from(&job.force);
-            if is_unstarted
-                && job.stage == JobStage::Begin
-                && !matches!(job.state, JobState::Cancelling | JobState::Pausing)
-            {
-                // The job was resumed in the meantime, so it must wait in the queue again.
-                return;
-            }
-            let round = self.round(&stored, &term, live, &mut waits, &interrupt);
-            match abandon_if_stuck(&interrupt, round).await {
-                Ok(DriverControl::Next) => failures = StepFailures::default(),
-                Ok(DriverControl::End) => return,
-                Err(StepError::Interrupted) => {}
-                // If recording the lock wait timeout in the job fails, the next iteration waits for the
-                // blocking transactions again.
-                Err(StepError::Outlasted) => drop(self.handle_lock_wait_timeout(&stored, &term).await),
-                // The row was changed concurrently or the owner's term is ending, so there is no need to
-                // retry immediately.
-                Err(StepError::Lost) => tokio::time::sleep(CONFLICT_PAUSE).await,
-                Err(StepError::Failed(error)) => {
-                    if !self
-                        .handle_step_error(&stored, &term, error, &mut failures, &interrupt)
-                        .await
-                    {
-                        return;
-                    }
-                }
-                Err(StepError::Final(error)) => {
-                    if !self
-                        .fail_job(&stored, &term, error, &mut failures, &interrupt)
-                        .await
-                    {
-                        return;
-                    }
-                }
-            }
-            self.notify();
+struct DdlDriver {
+    worker: Arc<Worker>,
+    /// Whether the job has bypassed the queue order, only to be paused or cancelled before its first step.
+    is_unstarted: bool,
+    waits: WaitHistory,
+}
+
+#[boxed_async]
+impl JobDriver for DdlDriver {
+    type Job = StoredMetadataRow<Job>;
+
+    async fn load(&mut self, live: &RunningJob) -> Result<Option<Self::Job>> {
+        let stored = self.worker.rows.job(live.id).await?;
+        Ok(stored.filter(|StoredMetadataRow { value: job, .. }| {
+            let mut status = live.status.lock();
+            status.seen = job.state;
+            status.seen_force.clone_from(&job.force);
+            // A job that was resumed in the meantime must wait in the queue again.
+            let is_stopping = matches!(job.state, JobState::Cancelling | JobState::Pausing);
+            !self.is_unstarted || job.stage != JobStage::Begin || is_stopping
+        }))
+    }
+
+    async fn step(
+        &mut self,
+        stored: &Self::Job,
+        live: &RunningJob,
+        interrupt: &CancellationToken,
+    ) -> StepResult<DriverControl> {
+        let worker = &self.worker;
+        let result = worker
+            .round(stored, &live.term, live, &mut self.waits, interrupt)
+            .await;
+        // If recording the timeout fails, the next step waits for the blocking transactions again.
+        if matches!(result, Err(StepError::Outlasted)) {
+            drop(worker.handle_lock_wait_timeout(stored, &live.term).await);
         }
+        result
+    }
+
+    fn can_fail(&self, stored: &Self::Job) -> bool {
+        stored.value.rollback() != Rollback::Impossible
+    }
+
+    async fn show_retry(&self, stored: &Self::Job, live: &RunningJob, status: RetryStatus) {
+        let mut next = stored.value.clone();
+        next.error_count += 1;
+        next.retry = Some(status);
+        drop(
+            self.worker
+                .write(stored, next, &live.term, StepAction::JobOnly)
+                .await,
+        );
+    }
+
+    async fn fail(
+        &self,
+        stored: &Self::Job,
+        live: &RunningJob,
+        error: DdlError,
+        _: &CancellationToken,
+    ) -> StepResult<()> {
+        self.worker.fail(stored, &live.term, error).await
+    }
+
+    fn on_change(&self) {
+        self.worker.notify();
+    }
+
+    fn on_exit(&self, id: JobId) {
+        self.worker.reap_soon(id);
+        self.worker.notify();
+    }
+}
+
+impl Worker {
+    pub(super) fn start_driver(self: &Arc<Self>, id: JobId, term: &OwnerTerm, is_unstarted: bool) {
+        let driver = DdlDriver {
+            worker: self.clone(),
+            is_unstarted,
+            waits: WaitHistory::default(),
+        };
+        self.engine.start(id, term, driver);
     }
 
     /// Performs one iteration of the driver: chooses the next action for the job's state and stage, and
@@ -169,7 +188,7 @@ impl Worker {
                 Box::pin(self.run_script(stored, &mut next, (term, live), interrupt)).await?
             }
             JobStage::Statements | JobStage::RollingBack if job.statement.registered().is_some() => {
-                Box::pin(self.run_registered(stored, next, term, interrupt)).await?;
+                Box::pin(self.run_registered(stored, next, live, interrupt)).await?;
                 return Ok(DriverControl::Next);
             }
             JobStage::Postponed => return Ok(DriverControl::End),
@@ -276,8 +295,8 @@ impl Worker {
             job.state = JobState::Synced;
         }
         job.retry = None;
+        let millis = job.end_ts.millis().saturating_sub(job.real_start_ts.millis());
         if let Some(actual) = &mut job.actual_cost {
-            let millis = job.end_ts.millis().saturating_sub(job.real_start_ts.millis());
             actual.seconds = millis as f64 / 1000.0;
         }
         if job.is_reorg() {
@@ -408,26 +427,4 @@ pub(super) async fn from_sql_layer<T>(service: &SetOnce<T>) -> StepResult<&T> {
         class: ErrorClass::Transient,
         message: "the node's SQL layer has not started".into(),
     })?)
-}
-
-/// Abandons `work` if it outlives an interrupt, for example because a call to the store hangs. That is as safe
-/// as a crash of the node, because a step commits only if the job's row is unchanged.
-async fn abandon_if_stuck<T>(
-    interrupt: &CancellationToken,
-    work: impl Future<Output = StepResult<T>>,
-) -> StepResult<T> {
-    let is_stuck = async {
-        interrupt.cancelled().await;
-        tokio::time::sleep(INTERRUPT_GRACE).await;
-    };
-    tokio::select! {
-        biased;
-        result = Box::pin(work) => result,
-        () = is_stuck => Err(StepError::Interrupted),
-    }
-}
-
-enum DriverControl {
-    Next,
-    End,
 }

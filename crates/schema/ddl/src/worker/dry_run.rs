@@ -7,8 +7,8 @@ use ilmenite_alter::{JobRequest, Result};
 use ilmenite_catalog::{Catalog, LockMode, Meta, SchemaView, TableId, TableInfo};
 use ilmenite_store::{StoreRef, Timestamp, Transaction, TxnMode};
 
+use super::action::StepAction;
 use super::import::check_replacing;
-use super::outcome::StepAction;
 use super::step::Step;
 use super::step_catalog::StepCatalog;
 use crate::job::{ChangeWorkKind, Job, JobStage};

@@ -6,10 +6,11 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use futures::future::join_all;
+use ilmenite_job::RunningJob;
 use tokio::time::Instant;
 
+use super::Worker;
 use super::version_wait::BLOCKER_POLL_INTERVAL;
-use super::{RunningJob, Worker};
 use crate::job::Job;
 
 /// The time that each wait leaves to short transactions. It is less than a default lock attempt, so that the

@@ -12,13 +12,13 @@ use ilmenite_alter::{DdlError, Result};
 use ilmenite_base::{ErrorClass, RetryPolicy};
 use ilmenite_catalog::{IndexId, IndexInfo, TableId, TableRef};
 use ilmenite_codec::key::{decode_record_handle, decode_table_id, record_range};
+use ilmenite_job::{StepError, StepResult};
 use ilmenite_store::{Check, KeyRange, KvBatch, Transaction, TxnMode};
 use ilmenite_table::{IndexCodec, RowExtender, SizedKeyRange, split_range};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
-use super::outcome::{StepError, StepResult};
 use crate::job::Job;
 
 /// The number of row ranges processed concurrently.

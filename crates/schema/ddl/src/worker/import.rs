@@ -3,10 +3,10 @@
 use ilmenite_alter::{DdlError, ImportInto, JobWarning, OnDuplicate, Result, TableName, VerifyLevel};
 use ilmenite_catalog::{LockMode, Meta, Name, SchemaInfo, SchemaState, TableId, TableInfo};
 use ilmenite_error::Error;
+use ilmenite_job::{StepError, StepResult};
 use ilmenite_table::row_handles;
 
 use super::Worker;
-use super::outcome::{StepError, StepResult};
 use super::step::Step;
 use crate::job::{Job, JobPlan, StageJump};
 use ilmenite_backfill::BackfillTotals;

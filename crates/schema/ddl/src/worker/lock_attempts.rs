@@ -13,13 +13,14 @@ use std::time::Duration;
 
 use ilmenite_base::rng;
 use ilmenite_catalog::{Blocker, OwnerTerm, SchemaVersion};
+use ilmenite_job::{RunningJob, StepError, StepResult};
 use ilmenite_store::rows::StoredMetadataRow;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::Worker;
+use super::action::StepAction;
 use super::locks::{StepLocks, attempted_mode};
-use super::outcome::{StepAction, StepError, StepResult};
-use super::{RunningJob, Worker};
 use crate::job::Job;
 
 /// The share of `ilmenite_ddl_max_block_ms` for which an attempt waits. The rest is for the step that releases

@@ -14,7 +14,7 @@ use ilmenite_catalog::{
 use ilmenite_store::rows::{StoredMetadataRow, encode};
 use ilmenite_store::{Check, Transaction};
 
-use super::outcome::StepAction;
+use super::action::StepAction;
 use super::step::Step;
 use crate::job::{Job, JobStage, JobState, StageJump};
 

@@ -7,14 +7,15 @@ use ilmenite_alter::{AlterAction, DdlError, DdlStatement, Result};
 use ilmenite_backfill::meta::BuildMeta;
 use ilmenite_backfill::numbering::{NUMBER_KIND, last_number};
 use ilmenite_catalog::{ColumnInfo, Meta, OwnerTerm, SchemaState, TableInfo};
+use ilmenite_job::StepResult;
 use ilmenite_store::Transaction;
 use ilmenite_table::{NumberColumn, has_unnumbered_row};
 use ilmenite_types::FieldFlags;
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
+use super::action::StepAction;
 use super::build::job_error;
-use super::outcome::{StepAction, StepResult};
 use super::step::Step;
 use crate::job::Job;
 

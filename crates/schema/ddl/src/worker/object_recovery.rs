@@ -4,10 +4,10 @@
 use bytes::Bytes;
 use ilmenite_alter::schema::default_sequences;
 use ilmenite_alter::{JobId, JobWarning, Result};
-use ilmenite_backfill::job_rows::prefixed_key;
 use ilmenite_base::json_codec;
 use ilmenite_catalog::{Meta, SchemaInfo, TableInfo};
 use ilmenite_error::Error;
+use ilmenite_job::queue::prefixed_key;
 use ilmenite_store::rows::{self, StoredMetadataRow, encode};
 use ilmenite_store::{Check, KeyRange, ScanOptions, StoreRef};
 use serde::{Deserialize, Serialize};

@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ilmenite_alter::{JobId, JobWarning, Result};
-use ilmenite_backfill::job_rows::prefixed_key;
 use ilmenite_catalog::{
     DatabaseProgram, EventSchedule, EventStatus, Name, SchemaInfo, TableInfo, ViewSecurity,
     take_last_execution,
 };
 use ilmenite_error::Error;
+use ilmenite_job::queue::prefixed_key;
 use ilmenite_store::rows::{self, StoredMetadataRow, encode};
 use ilmenite_store::{Check, KeyRange, ScanOptions, StoreRef};
 

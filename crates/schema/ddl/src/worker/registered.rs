@@ -4,20 +4,20 @@
 //! transaction that submits the job's child. A rollback first cancels that child. If the child succeeds anyway, the job
 //! cannot be reverted, and finishes instead.
 
-use std::convert::Infallible;
-
 use bytes::Bytes;
 use ilmenite_alter::{DdlError, JobId, JobRequest};
 use ilmenite_base::ErrorClass;
-use ilmenite_catalog::{OwnerTerm, SchemaState};
-use ilmenite_job::{JobContext, RevertOutcome, StepOutcome, UntypedJobKind};
+use ilmenite_catalog::SchemaState;
+use ilmenite_job::{
+    JobContext, RevertOutcome, RunningJob, StepError, StepOutcome, StepResult, UntypedJobKind, queue,
+};
 use ilmenite_store::rows::StoredMetadataRow;
 use ilmenite_task::TaskState;
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
+use super::action::StepAction;
 use super::driver::from_sql_layer;
-use super::outcome::{StepAction, StepError, StepResult};
 use super::submit::{ParentLink, Submitter};
 use crate::job::{Job, JobStage, JobState, StageJump, source_key};
 
@@ -27,27 +27,24 @@ impl Worker {
         &self,
         stored: &StoredMetadataRow<Job>,
         mut next: Job,
-        term: &OwnerTerm,
+        live: &RunningJob,
         interrupt: &CancellationToken,
     ) -> StepResult<()> {
         let work = next.registered_mut()?.clone();
         let kind = self.kind(&work.kind).await?;
         let state = self.store.newest(&source_key(next.id)).await?.unwrap_or_default();
+        let term = &live.term;
         let mut context = JobContext {
-            id: next.id,
+            job: self.engine.running(live.id).ok_or(StepError::Lost)?,
             query: next.query.clone(),
             task_key: work.task_key,
-            term: term.clone(),
             stop: interrupt.child_token(),
             warnings: Vec::new(),
         };
-        let stop = context.stop.clone();
-        let advanced = tokio::select! {
-            biased;
-            advanced = self.advance_registered(kind, &next, work.child, &mut context, &state) => advanced,
-            never = self.stop_after_term(term, &stop) => match never {},
-        };
-        if stop.is_cancelled() {
+        let advanced = self
+            .advance_registered(kind, &next, work.child, &mut context, &state)
+            .await;
+        if interrupt.is_cancelled() {
             return Err(StepError::Interrupted);
         }
         next.warnings.append(&mut context.warnings);
@@ -55,6 +52,7 @@ impl Worker {
             None => next.jump(StageJump::Finish(JobState::RollbackDone)),
             Some((StepOutcome::Done(result), _)) => {
                 next.registered_mut()?.result = result;
+                next.row_count = live.status.lock().rows;
                 next.error = None;
                 next.schema_state = SchemaState::Public;
                 next.jump(StageJump::Finish(JobState::Done));
@@ -78,15 +76,6 @@ impl Worker {
         let kinds = from_sql_layer(&self.kinds).await?;
         let kind = kinds.iter().find(|kind| kind.kind_name() == name);
         Ok(&**kind.ok_or_else(|| DdlError::bug(format!("no kind of job is registered as '{name}'")))?)
-    }
-
-    /// Cancels `stop` once this node is no longer the owner, because a step can take hours.
-    async fn stop_after_term(&self, term: &OwnerTerm, stop: &CancellationToken) -> Infallible {
-        while self.catalog.owner_term().is_some_and(|now| now == *term) && !self.stop.is_cancelled() {
-            tokio::time::sleep(self.poll).await;
-        }
-        stop.cancel();
-        std::future::pending().await
     }
 
     /// Returns the outcome of the kind's next step and its new state, or `None` if the job has been reverted.
@@ -122,7 +111,7 @@ impl Worker {
         if let Some(status) = self.tasks.get_by_key(&context.task_key).await?
             && status.task.state == TaskState::Paused
         {
-            self.tasks.resume(status.task.id, &context.term).await?;
+            self.tasks.resume(status.task.id, &context.job.term).await?;
         }
         Ok(Some(
             kind.step_stored(context, state).await.map_err(kind_failure)?,
@@ -146,11 +135,7 @@ impl Worker {
         };
         let mut next = stored.value.clone();
         if next.request_cancellation(None).is_ok() {
-            if !self
-                .rows
-                .replace(&stored, &next, self.catalog.commit_options()?)
-                .await?
-            {
+            if !queue::replace(&self.catalog, &stored, &next).await? {
                 return Err(StepError::Lost);
             }
             self.interrupt(id);

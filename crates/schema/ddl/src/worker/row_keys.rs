@@ -53,7 +53,7 @@ impl Step<'_> {
                 || validates_key_on(self.job, after, column)
                 || !self.row_ids_fit().await?
             {
-                begin_renumbering(table, &mut self.job.subjobs, self.job.id)?;
+                begin_renumbering(table, &mut self.job.subjobs, self.job.record.id)?;
             }
         }
         self.plan_rekeying(table).await
@@ -102,7 +102,7 @@ impl Step<'_> {
             return self.begin_exchange().await.map(|()| true);
         }
         let (schema, mut table) = self.job_table().await?;
-        begin_renumbering(&mut table, &mut self.job.subjobs, self.job.id)?;
+        begin_renumbering(&mut table, &mut self.job.subjobs, self.job.record.id)?;
         self.plan_rekeying(&mut table).await?;
         self.names.update_table(self.txn, &schema, &table).await?;
         self.job.start_plan(JobPlan::Rekey);

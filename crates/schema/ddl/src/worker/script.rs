@@ -11,15 +11,16 @@ use ilmenite_base::ErrorClass;
 use ilmenite_catalog::file_history::{FileState, files_at};
 use ilmenite_catalog::{Blocker, Name, OwnerTerm, SchemaId, SchemaInfo, SchemaState};
 use ilmenite_error::code;
+use ilmenite_job::{RunningJob, StepError, StepResult};
 use ilmenite_store::rows::{StoredMetadataRow, encode};
 use ilmenite_store::{Check, Transaction, TxnMode};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::outcome::{StepAction, StepError, StepResult};
+use super::Worker;
+use super::action::StepAction;
 use super::step::Step;
-use super::{RunningJob, Worker};
 use crate::host::ScriptTask;
 use crate::job::{
     Job, JobPlan, JobStage, JobState, JobStore, StageJump, UndoRecord, history_key, source_key,

@@ -92,7 +92,7 @@ impl StallTracker {
 
 /// A job that waits for an earlier job, for its time window or for `ADMIN COMPLETE DDL JOBS` is not stalled.
 fn stall_reason(worker: &Worker, job: &Job) -> Option<StallReason> {
-    let live = worker.live.lock().get(&job.id).cloned();
+    let live = worker.engine.running(job.id);
     if live.as_ref().is_some_and(|live| live.waits_for_transaction()) {
         Some(StallReason::Transaction)
     } else if live.is_some_and(|live| !live.status.lock().blockers.is_empty()) {

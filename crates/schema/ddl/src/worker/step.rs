@@ -11,7 +11,7 @@ use ilmenite_catalog::{Meta, Name, SchemaId, SchemaInfo, SchemaState, SchemaVers
 use ilmenite_store::cluster_version::ClusterVersion;
 use ilmenite_store::{Timestamp, Transaction};
 
-use super::outcome::StepAction;
+use super::action::StepAction;
 use super::programs::check_triggers_stay;
 use super::schema_objects::{TEMPORARY, check_kind, unknown_table};
 use super::step_catalog::StepCatalog;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use ilmenite_alter::{DdlError, DdlStatement, JobId, JobRequest, Result};
 use ilmenite_base::{ErrorClass, RetryPolicy};
 use ilmenite_catalog::{Meta, OwnerTerm};
+use ilmenite_job::queue;
 use ilmenite_store::rows::{StoredMetadataRow, encode};
 use ilmenite_store::{Check, Timestamp, Transaction, TxnMode};
 
@@ -13,13 +14,6 @@ use super::Worker;
 use crate::job::{EventKind, Job, JobPlan, job_key, source_key, storage_key};
 use crate::receipt::JobTicket;
 
-/// The retry policy for a submission that conflicts with a concurrent transaction.
-const SUBMIT_RETRY: RetryPolicy = RetryPolicy {
-    max_attempts: 50,
-    max_elapsed: Duration::from_secs(60),
-    base_delay: Duration::from_millis(1),
-    max_delay: Duration::from_millis(50),
-};
 /// The retry policy for determining whether a submission with an unknown outcome has committed.
 const FIND_SUBMITTED_RETRY: RetryPolicy = RetryPolicy {
     max_attempts: 8,
@@ -63,7 +57,7 @@ impl ParentLink<'_> {
 
 impl Worker {
     pub(crate) async fn submit_job(&self, request: &JobRequest, submitter: Submitter<'_>) -> Result<JobId> {
-        let mut attempts = SUBMIT_RETRY.begin();
+        let mut attempts = queue::CONFLICT_RETRY.begin();
         loop {
             match self.try_submit(request, submitter).await {
                 Ok(id) => {
@@ -155,10 +149,7 @@ impl Worker {
         loop {
             let found = async {
                 self.store.unlock(start_ts, None).await?;
-                let job = match self.rows.job(id).await? {
-                    Some(live) => Some(live.value),
-                    None => self.rows.history(id).await?,
-                };
+                let job = queue::find::<Job>(&self.store, id).await?;
                 // The timestamps are compared because, if the submission did not commit, another job may have
                 // received the same id.
                 Result::<bool>::Ok(job.is_some_and(|job| job.start_ts == start_ts))

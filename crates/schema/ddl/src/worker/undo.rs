@@ -15,7 +15,7 @@ use ilmenite_store::{Check, Transaction, TxnMode};
 use ilmenite_types::FieldFlags;
 
 use super::Worker;
-use super::outcome::StepAction;
+use super::action::StepAction;
 use super::step::Step;
 use super::step_catalog::StepCatalog;
 use crate::job::{Job, JobState, JobStore, JobType, UndoRecord, history_key};
@@ -31,7 +31,7 @@ impl Step<'_> {
         let undone = undone.ok_or(DdlError::JobNotFound { id })?;
         let (view, job) = (self.names.view(), &mut *self.job);
         let target = job.undo_target.get_or_insert_with(|| UndoTarget::new(id));
-        let mut plan = undone.plan_undo(view, target, job.start_ts)?;
+        let mut plan = undone.plan_undo(view, target, job.record.start_ts)?;
         // The job was queued and authorized only for the tables that it named at submission.
         if !plan
             .statement
@@ -125,7 +125,7 @@ impl Step<'_> {
                 allow_eviction(table, self.job.id);
             }
             if !replaces {
-                retain_dropped_indexes(table, &mut self.job.subjobs, self.job.id, undo.until_ms);
+                retain_dropped_indexes(table, &mut self.job.subjobs, self.job.record.id, undo.until_ms);
             }
         }
         abandon_retention(table);

@@ -33,7 +33,7 @@ impl Worker {
             _ => return Ok(()),
         };
         let id = Meta::new(txn).alloc_global_ids(1).await?;
-        let next = Job {
+        let mut next = Job {
             involving: job.involving.clone(),
             reorg: ReorgMeta {
                 round: 0,
@@ -45,13 +45,10 @@ impl Worker {
             block_ceiling_ms: job.block_ceiling_ms,
             force: job.force.clone(),
             session: job.session.clone(),
-            submitted_by: job.submitted_by.clone(),
             by_administrator: job.by_administrator,
             origin: job.origin,
-            parent: job.parent,
             loose_foreign_keys: !target.checks_foreign_keys,
             truncates_fractions: job.truncates_fractions,
-            announces: job.announces,
             undo_seconds: job.undo_seconds,
             undo_target: Some(target),
             next_auto_id: job.next_auto_id,
@@ -63,6 +60,9 @@ impl Worker {
                 txn.start_ts(),
             )
         };
+        next.submitted_by.clone_from(&job.submitted_by);
+        next.parent = job.parent;
+        next.announces = job.announces;
         txn.put(job_key(id), encode(&next)?, Check::None)?;
         next.announce(txn, EventKind::Queued, None)?;
         if let Some(uri) = self.rows.storage_uri(job.id).await? {

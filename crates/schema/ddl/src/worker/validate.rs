@@ -2,12 +2,13 @@
 
 use futures::TryStreamExt;
 use ilmenite_catalog::{OwnerTerm, TableInfo};
+use ilmenite_job::StepResult;
 use ilmenite_store::Transaction;
 use ilmenite_store::rows::StoredMetadataRow;
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
-use super::outcome::{StepAction, StepResult};
+use super::action::StepAction;
 use crate::job::Job;
 use ilmenite_backfill::meta::parse;
 use ilmenite_backfill::validate::{VALIDATE_KIND, ValidateOutput};

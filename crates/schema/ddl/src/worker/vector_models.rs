@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use ilmenite_alter::{DdlError, JobWarning, Result};
 use ilmenite_catalog::{MetaReader, vector_models};
+use ilmenite_job::{StepError, StepResult};
 use ilmenite_store::{Transaction, TxnMode};
 use tokio_util::sync::CancellationToken;
 
 use super::Worker;
-use super::outcome::{StepError, StepResult};
 use super::step::Step;
 use crate::job::Job;
 

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use ilmenite_catalog::{SchemaVersion, TableId};
+use ilmenite_job::{RunningJob, StepError, StepResult};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::outcome::{StepError, StepResult};
-use super::{RunningJob, Worker};
+use super::Worker;
 use crate::job::Job;
 
 /// The interval at which to check for blocking transactions once their time is up.

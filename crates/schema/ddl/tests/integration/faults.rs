@@ -52,7 +52,7 @@ async fn pauses(node: &Node, id: JobId) -> String {
         let job = node.ddl.job_details(id).await.unwrap().unwrap();
         assert!(!job.state.is_finished(), "{:?}", job.error);
         if job.state == JobState::Paused {
-            return job.pause_reason;
+            return job.record.pause_reason;
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

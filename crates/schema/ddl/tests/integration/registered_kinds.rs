@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ilmenite_alter::{DdlStatement, JobId, JobSettings, RegisteredJob};
+use ilmenite_alter::{JobDescription, JobId, JobSettings};
 use ilmenite_ddl::JobState;
 use ilmenite_error::Result;
-use ilmenite_job::{JobContext, JobKind, RevertOutcome, StepOutcome, encode_state};
+use ilmenite_job::{JobContext, JobKind, RevertOutcome, StepOutcome, registered_job};
 use tokio::sync::Semaphore;
 
 use crate::common::*;
@@ -19,6 +19,10 @@ impl JobKind for Waiting {
 
     fn name(&self) -> &'static str {
         "waiting"
+    }
+
+    fn describe(&self, _: &bool) -> JobDescription {
+        JobDescription::default()
     }
 
     async fn step(&self, context: &mut JobContext, _: &mut bool) -> Result<StepOutcome> {
@@ -36,18 +40,10 @@ impl JobKind for Waiting {
 }
 
 async fn submit(node: &Node, has_effect: bool) -> JobId {
-    node.ddl.set_kinds(vec![Arc::new(Waiting(Semaphore::new(0)))]);
-    let job = RegisteredJob {
-        kind: "waiting".into(),
-        target: None,
-        account: String::new(),
-        task_key: "none".into(),
-        child: None,
-        result: serde_json::Value::Null,
-        state: encode_state(&has_effect).unwrap(),
-    };
-    node.submit(DdlStatement::Registered(Box::new(job)), JobSettings::default())
-        .await
+    let kind = Arc::new(Waiting(Semaphore::new(0)));
+    let job = registered_job(&*kind, &has_effect, String::new(), "none".into()).unwrap();
+    node.ddl.set_kinds(vec![kind]);
+    node.submit(job, JobSettings::default()).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

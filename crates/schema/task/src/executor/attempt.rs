@@ -109,7 +109,7 @@ impl Attempt {
         let bug = |message: String| Err(TaskError::new(ErrorClass::Bug, message));
         let result = match result {
             Ok(Ok(result)) => result,
-            Ok(Err(panic)) => bug(format!("panicked: {}", panic_text(&*panic))),
+            Ok(Err(panic)) => bug(format!("panicked: {}", crate::panic_text(&*panic))),
             Err(join) => bug(format!("the subtask's thread ended without a result: {join}")),
         };
         let outcome = match &result {
@@ -223,12 +223,4 @@ impl ReportSink for CheckpointWriter {
         }
         Err(Error::Conflict.into())
     }
-}
-
-fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
-    panic
-        .downcast_ref::<&str>()
-        .map(|s| s.to_string())
-        .or_else(|| panic.downcast_ref::<String>().cloned())
-        .unwrap_or_else(|| "no message".into())
 }

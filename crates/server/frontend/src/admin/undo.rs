@@ -4,13 +4,14 @@ use std::cmp::Reverse;
 
 use ilmenite_alter::{DdlError, DdlStatement, JobId, JobRequest, ScriptRun};
 use ilmenite_error::{Error, Result, WarningLevel, code};
+use ilmenite_explain::preview::PreviewRow;
 use ilmenite_infoschema::{check_job_control, check_statement_privileges};
 use ilmenite_script::{reversal_requests, source_of};
 use ilmenite_session::SessionContext;
 use ilmenite_session::jobs::{job_settings, runs_async, wait_for_end};
 use ilmenite_session::table_locks::renames_of;
 
-use crate::schema_change::{PreviewRow, Previewer, broken_objects, submit, warn_of_breakage};
+use crate::schema_change::{Previewer, broken_objects, submit, warn_of_breakage};
 
 /// Undoes the jobs, and returns their outcomes in the order of `ids`. The newest job is undone first, because
 /// it may depend on the others. For the same reason, a failure leaves the older jobs alone.

@@ -1,14 +1,19 @@
 //! Tests the scheduler's passes at simulated times, with real sessions and a real store.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use ilmenite_base::lanes::Lanes;
 use ilmenite_catalog::OwnerTerm;
+use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
+use ilmenite_plan::ResultColumn;
+use ilmenite_session::statement::CollectingSink;
+use ilmenite_session::{NodeServices, NodeServicesConfig};
+use ilmenite_types::Datum;
 use tokio::runtime::Handle;
 
 use super::{EventScheduler, MAX_RUNNING_PER_EVENT, Scheduler};
 use crate::Session;
-use crate::testing::{Captured, Node};
 
 /// The start of the schedules, which is far enough in the future for no event to be in the past.
 const START: i64 = 2_145_916_800;
@@ -18,10 +23,11 @@ const RUNNING: &str =
     "SELECT ID FROM information_schema.PROCESSLIST WHERE USER = 'nightly' AND COMMAND <> 'Sleep'";
 
 struct Fixture {
-    node: Node,
+    engine: Arc<NodeServices>,
     client: Session,
     scheduler: Scheduler,
     term: OwnerTerm,
+    _directory: tempfile::TempDir,
 }
 
 fn lanes() -> Lanes {
@@ -44,13 +50,21 @@ async fn wait_until(mut is_done: impl AsyncFnMut() -> bool) {
 
 impl Fixture {
     async fn open() -> Fixture {
-        let node = Node::open().await;
-        wait_until(async || node.engine.catalog.owner_term().is_some()).await;
+        let directory = ilmenite_testkit::data_directory();
+        let options = EmbeddedOptions {
+            sync: false,
+            ..Default::default()
+        };
+        let store = Arc::new(EmbeddedStore::open(directory.path().join("data"), options).unwrap());
+        let config = NodeServicesConfig::new(store, directory.path().join("scratch"));
+        let engine = crate::open(config).await.unwrap();
+        wait_until(async || engine.catalog.owner_term().is_some()).await;
         let mut fixture = Fixture {
-            client: Session::internal(&node.engine),
-            scheduler: Scheduler::new(&node.engine, lanes()),
-            term: node.engine.catalog.owner_term().unwrap(),
-            node,
+            client: Session::internal(&engine),
+            scheduler: Scheduler::new(&engine, lanes()),
+            term: engine.catalog.owner_term().unwrap(),
+            engine,
+            _directory: directory,
         };
         let setup = "USE test; SET time_zone = '+00:00'; CREATE TABLE log (what VARCHAR(99)); \
                      CREATE USER nightly; GRANT EVENT, INSERT ON test.* TO nightly";
@@ -59,10 +73,15 @@ impl Fixture {
     }
 
     async fn sql(&mut self, text: &str) -> Vec<String> {
-        let mut result = Captured::default();
+        let mut result = CollectingSink::default();
         let ran = self.client.execute(text.as_bytes(), true, &mut result).await;
         ran.unwrap_or_else(|error| panic!("{text}: {error}"));
-        result.text().into_iter().map(|row| row.join("|")).collect()
+        let text = |(value, column): (&Datum, &ResultColumn)| {
+            let text = value.to_text(&column.field_type).unwrap_or(b"NULL"[..].into());
+            String::from_utf8_lossy(&text).into_owned()
+        };
+        let line = |row: &Vec<Datum>| Vec::from_iter(row.iter().zip(&*result.columns).map(text)).join("|");
+        result.rows.iter().map(line).collect()
     }
 
     async fn create(&mut self, name: &str, schedule: &str, body: &str) {
@@ -93,7 +112,7 @@ async fn each_occurrence_runs_once_and_missed_ones_are_skipped() {
     f.create("hourly", schedule, "INSERT INTO log VALUES ('')").await;
     assert_eq!(f.scheduler.pass(&f.term, START - 100).await.unwrap(), Some(START));
     // This scheduler has read the last executions before the other one's claim, as a former owner may have.
-    let mut stale = Scheduler::new(&f.node.engine, lanes());
+    let mut stale = Scheduler::new(&f.engine, lanes());
     stale.pass(&f.term, START - 100).await.unwrap();
     assert_eq!(
         [f.pass(0).await, f.pass(0).await, f.pass(59).await],
@@ -102,7 +121,7 @@ async fn each_occurrence_runs_once_and_missed_ones_are_skipped() {
     stale.pass(&f.term, START + 1).await.unwrap();
     assert!(stale.running.is_empty());
     // A new owner runs an occurrence that is slightly late, but none of the older ones.
-    f.scheduler = Scheduler::new(&f.node.engine, lanes());
+    f.scheduler = Scheduler::new(&f.engine, lanes());
     assert_eq!([f.pass(2).await, f.pass(5 * 3600 + 30).await], ["1", "2"]);
     assert_eq!([f.pass(7 * 3600 + 600).await, f.pass(9 * 3600).await], ["2", "3"]);
     f.pass(9 * 3600 + 1).await;
@@ -110,8 +129,8 @@ async fn each_occurrence_runs_once_and_missed_ones_are_skipped() {
     assert_eq!(f.sql(status).await, ["DISABLED|2038-01-01 09:00:00"]);
     f.sql("DROP EVENT hourly").await;
     f.pass(10 * 3600).await;
-    assert!(f.node.engine.catalog.last_executions().await.unwrap().is_empty());
-    f.node.stop().await;
+    assert!(f.engine.catalog.last_executions().await.unwrap().is_empty());
+    f.engine.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -136,14 +155,14 @@ async fn nothing_runs_while_the_scheduler_is_off_or_the_server_is_read_only() {
     f.sql("SET GLOBAL event_scheduler = ON; SET GLOBAL read_only = ON")
         .await;
     assert_eq!(f.pass(1).await, "0");
-    assert!(f.node.engine.catalog.last_executions().await.unwrap().is_empty());
+    assert!(f.engine.catalog.last_executions().await.unwrap().is_empty());
     f.sql("SET GLOBAL read_only = OFF").await;
     f.pass(2).await;
     f.pass(3).await;
     assert_eq!(f.sql("TABLE log").await, ["once"]);
     let names = "SELECT EVENT_NAME FROM information_schema.EVENTS ORDER BY 1";
     assert_eq!(f.sql(names).await, ["hourly", "replicated"]);
-    f.node.stop().await;
+    f.engine.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -159,7 +178,7 @@ async fn body_runs_with_the_definers_privileges_and_the_events_time_zone() {
         ["0", "1", "1"]
     );
     assert_eq!(f.sql("TABLE log").await, ["nightly@%+02:00"]);
-    f.node.stop().await;
+    f.engine.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -188,14 +207,14 @@ async fn executions_of_a_slow_event_are_limited_and_can_be_killed() {
     tokio::time::timeout(Duration::from_secs(60), ending)
         .await
         .unwrap();
-    assert!(f.node.engine.sessions().is_empty());
-    f.node.stop().await;
+    assert!(f.engine.sessions().is_empty());
+    f.engine.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn shutdown_interrupts_a_running_event_and_waits_for_its_rollback() {
     let mut f = Fixture::open().await;
-    let scheduler = EventScheduler::start(&f.node.engine, lanes());
+    let scheduler = EventScheduler::start(&f.engine, lanes());
     let body = "BEGIN START TRANSACTION; INSERT INTO log VALUES (''); DO GET_LOCK('begun', 0); \
                 LOOP DO SLEEP(1000); END LOOP; END";
     f.create("endless", "AT NOW() + INTERVAL 1 SECOND", body).await;
@@ -203,9 +222,9 @@ async fn shutdown_interrupts_a_running_event_and_waits_for_its_rollback() {
     tokio::time::timeout(Duration::from_secs(60), scheduler.stop())
         .await
         .unwrap();
-    assert!(f.node.engine.sessions().is_empty());
+    assert!(f.engine.sessions().is_empty());
     assert_eq!(f.sql(COUNT).await, ["0"]);
-    f.node.stop().await;
+    f.engine.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -231,7 +250,7 @@ async fn recovered_events_repeat_no_occurrence() {
     f.create("d.pending", "AT @start + INTERVAL 5 SECOND", insert)
         .await;
     assert_eq!(f.pass(0).await, "3");
-    let catalog = f.node.engine.catalog.clone();
+    let catalog = f.engine.catalog.clone();
     let dropped = catalog.view().event("d", "pending").unwrap().id;
     f.sql("DROP DATABASE d; FLASHBACK DATABASE d").await;
     assert!(
@@ -241,5 +260,5 @@ async fn recovered_events_repeat_no_occurrence() {
             .unwrap()
     );
     assert_eq!([f.pass(1).await, f.pass(5).await], ["3", "4"]);
-    f.node.stop().await;
+    f.engine.shutdown().await;
 }

@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use ilmenite_alter::JobSettings;
 use ilmenite_boxed_async::boxed_async;
 use ilmenite_error::Result;
 use ilmenite_migrate::{LocalRows, LocalSession, SessionFactory};
-use ilmenite_session::jobs::job_settings;
 use ilmenite_session::statement::CollectingSink;
 use ilmenite_session::{NodeServices, SessionContext};
 
@@ -42,10 +40,6 @@ impl LocalSession for InternalSession {
 
     fn context(&mut self) -> &mut SessionContext {
         &mut self.0.as_mut().expect(OPEN).ctx
-    }
-
-    fn job_settings(&self) -> Result<JobSettings> {
-        job_settings(&self.0.as_ref().expect(OPEN).ctx)
     }
 }
 

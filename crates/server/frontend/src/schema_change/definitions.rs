@@ -2,19 +2,10 @@
 //! the console shows as a diff.
 
 use ilmenite_catalog::{Name, SchemaView, TableRef};
+use ilmenite_explain::preview::DefinitionChange;
 use ilmenite_infoschema::show::create_table_text;
 use ilmenite_session::SessionContext;
 use ilmenite_session::simulation::changed_tables;
-use serde::Serialize;
-
-/// One table's CREATE TABLE statement before and after a change. A side is `None` if the table does not exist
-/// at that point.
-#[derive(Serialize)]
-pub(crate) struct DefinitionChange {
-    table: String,
-    before: Option<String>,
-    after: Option<String>,
-}
 
 /// Returns the table definitions that differ between two schemas. A table is omitted unless the user may run
 /// SHOW CREATE TABLE on it.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use ilmenite_alter::TableName;
 use ilmenite_catalog::{DatabaseProgram, Name, ProgramKind, SchemaView, TableInfo};
 use ilmenite_error::{Error, Result};
+use ilmenite_explain::preview::{BrokenObject, FindingKind, PreviewRow};
 use ilmenite_expr::SqlMode;
 use ilmenite_parser::LexMode;
 use ilmenite_plan::Privilege;
@@ -18,7 +19,6 @@ use ilmenite_program::{References, compile_definition, references_of};
 use ilmenite_session::SessionContext;
 use ilmenite_session::simulation::{changed_tables, dropped_routines, missing_columns};
 
-use super::preview::{BrokenObject, FindingKind, PreviewRow};
 use super::program_statements::broken_statement;
 
 /// A name that no longer resolves after the change.

@@ -3,11 +3,10 @@
 use ilmenite_alter::{AlterAction, DdlStatement};
 use ilmenite_catalog::SchemaView;
 use ilmenite_error::Result;
+use ilmenite_explain::preview::{FindingKind, PreviewRow};
 use ilmenite_plan::Privilege;
 use ilmenite_script::ExpiredRows;
 use ilmenite_session::SessionContext;
-
-use super::preview::{FindingKind, PreviewRow};
 
 /// Returns the row for a `statement` that turns the schema `before` into `after`, if it leaves a TTL enabled.
 pub(super) async fn expiry_row(

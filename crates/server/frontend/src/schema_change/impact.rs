@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use ilmenite_catalog::SchemaView;
 use ilmenite_error::{Result, WarningLevel, code};
+use ilmenite_explain::preview::{BrokenObject, FindingKind, PreviewRow, span};
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_session::simulation::{RecordedStatements, StatementEffect, changed_tables, dropped_routines};
 
 use super::dependents::broken_objects;
-use super::preview::{BrokenObject, FindingKind, PreviewRow, span};
 
 /// The maximum number of statements that are listed for another plan or result. Those with the highest total
 /// execution time are chosen. Failing statements are all listed.

@@ -3,122 +3,22 @@
 
 use futures::TryFutureExt;
 use ilmenite_alter::{AlterAction as Action, DdlStatement, JobRequest, JobSettings, ScriptRun, StepRole};
-use ilmenite_catalog::{IndexInfo, LockMode, SchemaState, SchemaView, TableId, TableInfo};
-use ilmenite_ddl::{
-    BuildEstimate, ChangeWorkKind, DataLoss, DdlPreview, Reversal, RowCountSource, Simulation,
-};
+use ilmenite_catalog::{IndexInfo, LockMode, SchemaState, SchemaView, TableInfo};
+use ilmenite_ddl::{ChangeWorkKind, DdlPreview, Reversal, RowCountSource, Simulation};
 use ilmenite_error::{Result, WarningLevel, code};
+use ilmenite_explain::preview::{FindingKind, PreviewRow, blocker_rows, resource_rows};
 use ilmenite_parser::Ddl;
-use ilmenite_plan::Privilege;
+use ilmenite_session::SessionContext;
 use ilmenite_session::jobs::job_settings;
-use ilmenite_session::{NodeRequest, SessionContext};
 use ilmenite_translate::preceding_sort;
-use serde::Serialize;
 
-use super::definitions::{DefinitionChange, definition_changes};
+use super::definitions::definition_changes;
 use super::expiry::expiry_row;
 use super::impact::ImpactFinder;
 use super::instant::{asks_for_instant, check_instant};
 use super::privileges::check_ddl_privileges;
 use super::run::job_statement;
 use crate::temporary_tables::preview::{RemainingChange, preview_own};
-
-/// A reason why the check of a script fails.
-#[derive(Serialize, Debug, Clone, Copy, PartialEq, Eq)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum FindingKind {
-    Invalid,
-    Conflicts,
-    Destructive,
-    Blocking,
-    Breaks,
-    Unchecked,
-    Irreversible,
-}
-
-/// Identifies the object that a row reports as broken, so that a later repair can be recognized.
-#[derive(PartialEq, Eq)]
-pub(crate) enum BrokenObject {
-    /// A view's id, or a stored program's kind and name.
-    Dependent(String),
-    /// The positions of recorded statements.
-    Statements(Vec<usize>),
-}
-
-/// One row of EXPLAIN output for a schema change: an effect, a resource estimate or a blocker.
-#[derive(Serialize, Default)]
-pub(crate) struct PreviewRow {
-    pub change: String,
-    pub how: &'static str,
-    #[serde(rename = "estRows", skip_serializing_if = "Option::is_none")]
-    pub rows: Option<u64>,
-    #[serde(rename = "estBytes", skip_serializing_if = "Option::is_none")]
-    pub bytes: Option<u64>,
-    #[serde(rename = "estObjects", skip_serializing_if = "Option::is_none")]
-    pub objects: Option<u64>,
-    #[serde(rename = "estRequests", skip_serializing_if = "Option::is_none")]
-    pub requests: Option<u64>,
-    #[serde(rename = "estSeconds", skip_serializing_if = "Option::is_none")]
-    pub seconds: Option<f64>,
-    #[serde(rename = "estPrice", skip_serializing_if = "Option::is_none")]
-    pub price: Option<f64>,
-    pub info: String,
-    /// The table definitions that the change modifies. Only the JSON format reports them.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub definitions: Vec<DefinitionChange>,
-    #[serde(skip)]
-    pub finding: Option<FindingKind>,
-    /// The subcommand to which the finding applies, if it depends on whether a job runs the file.
-    #[serde(skip)]
-    pub command: Option<&'static str>,
-    #[serde(skip)]
-    pub broken: Option<BrokenObject>,
-}
-
-impl PreviewRow {
-    pub(crate) fn new(change: impl Into<String>, how: &'static str, info: impl Into<String>) -> PreviewRow {
-        PreviewRow {
-            change: change.into(),
-            how,
-            info: info.into(),
-            ..PreviewRow::default()
-        }
-    }
-
-    /// Marks the row as a finding of a script's check.
-    pub(crate) fn found(self, kind: FindingKind) -> PreviewRow {
-        PreviewRow {
-            finding: Some(kind),
-            ..self
-        }
-    }
-
-    /// Returns the EXPLAIN row that marks a change as losing data. Scripts and the console look for the word
-    /// `destructive` in this row.
-    pub(crate) fn destructive(info: String) -> PreviewRow {
-        PreviewRow::new("data loss", "destructive", info)
-    }
-
-    pub(crate) fn irreversible() -> PreviewRow {
-        let info = "the statement would remain in effect if the file were rolled back or undone";
-        PreviewRow::new("rollback", "is incomplete", info).found(FindingKind::Irreversible)
-    }
-
-    fn of_loss(loss: &DataLoss, undo_hours: u64) -> PreviewRow {
-        let undo = match loss.undo {
-            Some(statement) => format!("{statement} can undo it for {undo_hours} h"),
-            None => "it cannot be undone".into(),
-        };
-        PreviewRow {
-            rows: Some(loss.rows),
-            finding: Some(FindingKind::Destructive),
-            ..PreviewRow::destructive(format!(
-                "discards {}; rows affected: {}; {undo}",
-                loss.what, loss.rows
-            ))
-        }
-    }
-}
 
 /// Returns the EXPLAIN rows for a schema change. Fails with the same error as the change itself if the change
 /// would be rejected.
@@ -250,7 +150,7 @@ impl Previewer {
         rows.extend(self.impact.rows(ctx, &before, &after, is_of_indexes).await?);
         let stored = ctx.engine.catalog.view();
         if preview.tables.iter().any(|id| stored.table_by_id(*id).is_some()) {
-            rows.extend(in_the_way(ctx, preview.tables.clone()).await?);
+            rows.extend(blocker_rows(ctx, preview.tables.clone()).await?);
         }
         rows.extend(lock_rows(ctx, &preview, &before, &request.settings));
         // An ALTER TABLE whose clauses are all ignored runs without a job.
@@ -318,7 +218,7 @@ fn work(ctx: &SessionContext, preview: &DdlPreview) -> Vec<PreviewRow> {
             ..PreviewRow::new(change, how, info)
         }
     }));
-    let mut needs = what_it_takes(build, ctx.engine.price(&build.cost));
+    let mut needs = resource_rows(build, ctx.engine.price(&build.cost));
     if preview.missing_scope.is_some() {
         needs[0] = PreviewRow::new("time", "takes", "unknown, because no worker is running");
     }
@@ -328,66 +228,6 @@ fn work(ctx: &SessionContext, preview: &DdlPreview) -> Vec<PreviewRow> {
 
 fn within(error: f64) -> String {
     format!("± {:.0} %", (error * 100.0).ceil().max(1.0))
-}
-
-pub(crate) fn what_it_takes(build: &BuildEstimate, price: Option<f64>) -> Vec<PreviewRow> {
-    let cost = &build.cost;
-    let time = match build.past_builds {
-        0 => "unknown until the first index build has been measured".into(),
-        n => {
-            let (threads, span, load) = (build.threads, span(cost.seconds), cost.load * 100.0);
-            let threads = if threads == 1 {
-                "one thread".into()
-            } else {
-                format!("{threads} threads")
-            };
-            let held = match cost.share < 1.0 {
-                true => format!(", throttled to {:.0} %", cost.share * 100.0),
-                false => String::new(),
-            };
-            format!(
-                "about {span} with {threads} at a CPU load of {load:.0} %{held}; based on recent builds \
-                 ({n} measured)"
-            )
-        }
-    };
-    let mut rows = vec![
-        PreviewRow {
-            seconds: (build.past_builds > 0).then_some(cost.seconds),
-            ..PreviewRow::new("time", "takes", time)
-        },
-        PreviewRow {
-            bytes: Some(build.memory_bytes),
-            ..PreviewRow::new("memory", "takes", "maximum per participating node")
-        },
-        PreviewRow {
-            bytes: Some(build.disk_bytes),
-            ..PreviewRow::new("disk", "needs", "maximum free space required")
-        },
-    ];
-    rows.extend(build.strategy_reason.as_ref().map(|why| {
-        let how = if cost.is_shuffled {
-            "in memory"
-        } else {
-            "through runs"
-        };
-        PreviewRow::new("sort", how, why.clone())
-    }));
-    if build.through_storage {
-        let mut info = format!("{} temporary objects, {} requests", cost.objects, cost.requests);
-        info.extend(
-            price.map(|price| {
-                format!(", costing {price:.4} at the rates in the ilmenite_ddl_price_* variables")
-            }),
-        );
-        rows.push(PreviewRow {
-            objects: Some(cost.objects),
-            requests: Some(cost.requests),
-            price,
-            ..PreviewRow::new("object storage", "holds", info)
-        });
-    }
-    rows
 }
 
 /// Returns whether the statement changes only secondary indexes.
@@ -515,58 +355,4 @@ fn superfluous(before: &TableInfo, after: &TableInfo) -> Vec<PreviewRow> {
             ))
         });
     found.collect()
-}
-
-/// Formats a duration for display, with no more precision than an estimate has.
-pub(super) fn span(seconds: f64) -> String {
-    match seconds {
-        ..0.95 => format!("{:.0} ms", (seconds * 100.0).ceil() * 10.0),
-        ..9.5 => format!("{seconds:.1} s"),
-        ..120.0 => format!("{seconds:.0} s"),
-        ..7200.0 => format!("{:.0} min", seconds / 60.0),
-        _ => format!("{:.1} h", seconds / 3600.0),
-    }
-}
-
-/// Lists the blockers of a schema change on `tables`: earlier jobs on the same tables, and open transactions
-/// on any node that use them. Each step of the change waits for those to finish.
-pub(crate) async fn in_the_way(ctx: &SessionContext, tables: Vec<TableId>) -> Result<Vec<PreviewRow>> {
-    let waits = |change: String, info: String| PreviewRow::new(change, "waits for", info);
-    let jobs = ctx.engine.ddl.jobs(0).await?.into_iter();
-    let jobs = jobs.filter(|job| tables.contains(&job.table_id) && !job.is_subjob);
-    let mut rows: Vec<PreviewRow> = jobs
-        .map(|job| {
-            waits(
-                format!("job {}", job.job_id),
-                format!("{}, {}", job.job_type, job.state),
-            )
-        })
-        .collect();
-    let sees_all = ctx.check(Privilege::Process, "", "").is_ok();
-    let mut open = Vec::new();
-    for (node, users) in ctx
-        .ask_all(ctx.engine.users_of(&tables), NodeRequest::UsersOf(tables))
-        .await?
-    {
-        match users {
-            Some(users) => open.extend(users),
-            None => rows.push(waits(format!("node {node}"), "the node did not respond".into())),
-        }
-    }
-    // Skip this connection's own transaction, because DDL commits it implicitly.
-    let open = open
-        .into_iter()
-        .filter(|open| open.connection_id != ctx.connection_id);
-    rows.extend(open.map(|open| {
-        let who = match sees_all || *open.user == *ctx.user {
-            true => format!("connection {}", open.connection_id),
-            false => "a connection of another user".into(),
-        };
-        let seconds = open.seconds;
-        waits(
-            who,
-            format!("an open transaction has been using the table for {seconds} s"),
-        )
-    }));
-    Ok(rows)
 }

@@ -9,7 +9,7 @@ use ilmenite_session::SessionContext;
 
 use super::run::{job_statement, request};
 
-pub(crate) struct SourceTranslator;
+pub struct SourceTranslator;
 
 impl StatementTranslator for SourceTranslator {
     fn translate<'a>(

@@ -6,7 +6,7 @@ use ilmenite_catalog::{ColumnInfo, TableInfo};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, StatementOutcome};
 use ilmenite_parser::{AlterAction, CreateTable, Ddl};
-use ilmenite_session::jobs::{beside, job_settings, report, runs_async, send_job_id, wait_for_end};
+use ilmenite_session::jobs::{beside, job_settings, report, runs_async, send_job_ids, wait_for_end};
 use ilmenite_session::table_locks::renames_of;
 use ilmenite_session::{SessionContext, Warnings};
 use ilmenite_translate::{
@@ -85,7 +85,7 @@ pub(crate) async fn run(
         request.settings.session = None;
         let id = submit(ctx, request).await?;
         leave_dropped_database(ctx, ddl);
-        return send_job_id(id, sink).await;
+        return send_job_ids(&[id], sink).await;
     }
     let (running, renames) = (ctx.statement.clone(), renames_of(&request.statement));
     let new_table = new_table_of(&request.statement, &ctx.schema());

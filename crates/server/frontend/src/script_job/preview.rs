@@ -2,13 +2,13 @@
 
 use ilmenite_catalog::TableInfo;
 use ilmenite_error::Result;
+use ilmenite_explain::preview::PreviewRow;
 use ilmenite_parser::{Batch, sql};
 use ilmenite_script::{BackfillKind, BackfillPlan, DmlMode};
 use ilmenite_session::SessionContext;
 use ilmenite_session::jobs::job_settings;
 
 use super::submit::default_batch_rows;
-use crate::schema_change::PreviewRow;
 
 /// The approximate time in which a job writes a row or one of its index entries.
 const WRITE_SECONDS: f64 = 7e-6;

@@ -13,7 +13,7 @@ use ilmenite_parser::{Batch, FileAction, ParsedStatement, parse_single};
 use ilmenite_plan::Privilege;
 use ilmenite_script::{BackfillKind, BackfillPlan, refused, source_of};
 use ilmenite_session::SessionContext;
-use ilmenite_session::jobs::{job_settings, runs_async, send_job_id, wait_for_end};
+use ilmenite_session::jobs::{job_settings, runs_async, send_job_ids, wait_for_end};
 use ilmenite_session::rowset::{RowSet, int_column, text_column};
 use ilmenite_session::statement::evaluate;
 use ilmenite_types::Datum;
@@ -123,7 +123,7 @@ pub(crate) async fn run_batch(
     request.settings.batch_size = batch.rows;
     let id = submit(ctx, request).await?;
     if runs_async(ctx)? {
-        return send_job_id(id, sink).await;
+        return send_job_ids(&[id], sink).await;
     }
     wait_for_end(ctx, id, false).await?;
     let job = ctx.engine.ddl.job_details(id).await?;

@@ -29,11 +29,11 @@ use ilmenite_session::statement::{
 };
 use ilmenite_session::summary::DigestedPlan;
 use ilmenite_session::txn::StatementTxn;
-use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
-
-use super::load::{
+use ilmenite_transfer::load::{
     ImportInputFiles, is_new, least_bytes, numbers_rows, slots_are_free, try_import, why_no_import,
 };
+use ilmenite_types::{Datum, FieldFlags, FieldType, TypeCode};
+
 use crate::schema_change::{self, check_ddl_privileges};
 use crate::temporary_tables::select::{NewTable, as_insert};
 

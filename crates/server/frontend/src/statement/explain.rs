@@ -6,7 +6,8 @@ use bytes::Bytes;
 use futures::FutureExt;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{OperatorStatistics, Profile, ResultSink, Row, StatementOutcome};
-use ilmenite_explain::{ExplainResult, MysqlFormat, RangeCounts, requested_format};
+use ilmenite_explain::preview::{PreviewRow, changes_shown};
+use ilmenite_explain::{ExplainResult, MysqlFormat, RangeCounts, requested_format, send, text_column};
 use ilmenite_expr::UserVariable;
 use ilmenite_parser::sql::Statement;
 use ilmenite_parser::{Ddl, Explain, ExplainFormat, ExplainTarget};
@@ -16,13 +17,13 @@ use ilmenite_session::SessionContext;
 use ilmenite_session::statement::{
     DiscardSink, StatementTables, eval_context, is_dml, plan, run_query_or_dml,
 };
-use ilmenite_types::{Datum, FieldType, TypeCode};
+use ilmenite_types::Datum;
 use serde::Serialize;
 
 use super::bulk_copy::{BulkCopy, creates_by_import, may_copy};
 use super::script::explain_script;
 use crate::admin::preview_undo;
-use crate::schema_change::{PreviewRow, preview};
+use crate::schema_change::preview;
 use crate::script_job::preview_backfill;
 
 /// The EXPLAIN note for statements that the `bulk_copy` module attempts as a bulk import.
@@ -86,52 +87,6 @@ async fn of_change(ctx: &mut SessionContext, ddl: &Ddl) -> Result<Vec<PreviewRow
         (row.how, row.info) = ("import", format!("{TRIED}: {}", row.info));
     }
     Ok(rows)
-}
-
-pub(crate) async fn send(
-    columns: Vec<ResultColumn>,
-    rows: Vec<Row>,
-    sink: &mut dyn ResultSink,
-) -> Result<StatementOutcome> {
-    sink.columns(&columns.into()).await?;
-    sink.rows(&rows).await?;
-    Ok(StatementOutcome {
-        rows_sent: Some(rows.len() as u64),
-        ..StatementOutcome::default()
-    })
-}
-
-/// Formats the preview of a schema change or a data load as a result set.
-pub(crate) fn changes_shown(rows: Vec<PreviewRow>, format: ExplainFormat) -> Result<ExplainResult> {
-    if format == ExplainFormat::Json {
-        let text = serde_json::to_string_pretty(&rows).map_err(|e| Error::bug(e.to_string()))?;
-        return Ok((vec![text_column("EXPLAIN")], vec![vec![text_datum(text)]]));
-    }
-    let count = |name| ResultColumn::computed(name, FieldType::new(TypeCode::LongLong));
-    let number = |n: Option<u64>| n.map_or(Datum::Null, |n| Datum::Int(n as i64));
-    let columns = vec![
-        text_column("change"),
-        text_column("how"),
-        count("estRows"),
-        count("estBytes"),
-        text_column("info"),
-    ];
-    let rows = rows.into_iter().map(|row| {
-        vec![
-            text_datum(row.change),
-            text_datum(row.how),
-            number(row.rows),
-            number(row.bytes),
-            text_datum(row.info),
-        ]
-    });
-    Ok((columns, rows.collect()))
-}
-
-pub(super) fn text_column(name: &str) -> ResultColumn {
-    let mut ty = FieldType::new(TypeCode::VarString);
-    ty.flen = 1024;
-    ResultColumn::computed(name, ty)
 }
 
 async fn of_statement(

@@ -14,6 +14,8 @@ use ilmenite_catalog::SchemaView;
 use ilmenite_ddl::ValidationOutcome;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::Row;
+use ilmenite_explain::preview::{FindingKind, PreviewRow, changes_shown};
+use ilmenite_explain::text_column;
 use ilmenite_formats::decode_script;
 use ilmenite_infoschema::show::object_definitions;
 use ilmenite_parser::ExplainFormat;
@@ -27,8 +29,6 @@ use ilmenite_session::statement::evaluate;
 use ilmenite_types::Datum;
 use serde_json::{Value, json};
 
-use super::explain::{changes_shown, text_column};
-use crate::schema_change::{FindingKind, PreviewRow};
 use simulator::ScriptSimulator;
 
 /// The number of copies of a report that are in memory while the result is built.

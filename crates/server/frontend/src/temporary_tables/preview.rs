@@ -4,13 +4,13 @@
 use ilmenite_alter::{AdoptTable, AdoptTables, DdlStatement};
 use ilmenite_catalog::{Name, TableInfo};
 use ilmenite_error::Result;
+use ilmenite_explain::preview::PreviewRow;
 use ilmenite_parser::{CreateTable, Ddl};
 use ilmenite_session::SessionContext;
 use ilmenite_session::temporary_tables::{check_no_fulltext, check_own};
 
 use super::change::{altered, own, temporary_table, to_drop};
 use super::select::{table_like, to_fill};
-use crate::schema_change::PreviewRow;
 
 const ONLY_HERE: &str =
     "the table is private to this session, so no DDL job, schema version or metadata lock is needed";

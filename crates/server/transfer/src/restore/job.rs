@@ -6,7 +6,7 @@
 use std::pin::pin;
 use std::sync::{Arc, Weak};
 
-use ilmenite_alter::JobWarning;
+use ilmenite_alter::{JobDescription, JobWarning};
 use ilmenite_backup::{Backups, Error as BackupError};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::StopReason;
@@ -47,7 +47,18 @@ impl JobKind for RestoreJob {
     type State = RestoreState;
 
     fn name(&self) -> &'static str {
-        crate::job::kind_name(Transfer::Restore)
+        "restore"
+    }
+
+    fn describe(&self, state: &RestoreState) -> JobDescription {
+        JobDescription {
+            target: match state {
+                RestoreState::Loading(submitted) => Some(submitted.request.target()),
+                RestoreState::Publishing(_) => None,
+            },
+            table: None,
+            privilege: Privilege::RestoreAdmin.as_str().into(),
+        }
     }
 
     async fn step(&self, context: &mut JobContext, state: &mut RestoreState) -> Result<StepOutcome> {
@@ -81,7 +92,7 @@ impl JobKind for RestoreJob {
 
 async fn advance(
     ctx: &mut SessionContext,
-    job: &JobContext,
+    context: &JobContext,
     state: &mut RestoreState,
 ) -> Result<StepOutcome> {
     let SubmittedRestore { session, request } = match state {
@@ -95,16 +106,17 @@ async fn advance(
     session.restore(ctx)?;
     session.log_in(ctx)?;
     ctx.check(Privilege::RestoreAdmin, "", "")?;
-    let resumed_id = resumed_id(&ctx.engine, job, request).await?;
+    let resumed_id = resumed_id(&ctx.engine, context, request).await?;
     let prepared = Box::pin(prepare(ctx, request)).await?;
     let first_id = match resumed_id {
         Some(id) => id,
         None => {
             let count = prepared.source.id_count(&prepared.manifest);
-            ctx.claim_tables(count, Some(job.id)).await?.ids.start
+            ctx.claim_tables(count, Some(context.job.id)).await?.ids.start
         }
     };
-    let (mut publication, loaded) = Box::pin(prepared.load(ctx, request, &job.task_key, first_id)).await?;
+    let (mut publication, loaded) =
+        Box::pin(prepared.load(ctx, request, &context.task_key, first_id)).await?;
     publication.settings.session = None;
     // The restore's own events report the outcome.
     publication.settings.announces = false;
@@ -115,12 +127,12 @@ async fn advance(
 /// Returns the first table id of an earlier attempt that can be continued. Deletes the work of any other attempt.
 async fn resumed_id(
     engine: &NodeServices,
-    job: &JobContext,
+    context: &JobContext,
     request: &RestoreRequest,
 ) -> Result<Option<i64>> {
     let refused = |error: BackupError| transfer_error(Transfer::Restore, error);
     let node = &engine.node;
-    let earlier = node.tasks.get_by_key(&job.task_key).await;
+    let earlier = node.tasks.get_by_key(&context.task_key).await;
     match (earlier.map_err(|error| refused(error.into()))?, request.point) {
         (Some(status), RestorePoint::Backup(_)) => {
             return Ok(Some(
@@ -131,21 +143,21 @@ async fn resumed_id(
             ));
         }
         (Some(status), RestorePoint::Until(_)) => {
-            let discarded = node
-                .backups
-                .discard(&node.tasks, status.task.id, &job.term, &job.stop);
+            let discarded =
+                node.backups
+                    .discard(&node.tasks, status.task.id, &context.job.term, &context.stop);
             discarded.await.map_err(refused)?;
         }
         (None, _) => {}
     }
-    delete_tables(engine, job).await?;
+    delete_tables(engine, context).await?;
     Ok(None)
 }
 
-async fn delete_tables(engine: &NodeServices, job: &JobContext) -> Result<()> {
+async fn delete_tables(engine: &NodeServices, context: &JobContext) -> Result<()> {
     let all = engine.catalog.private_tables().await?.into_iter();
     let own = Vec::from_iter(
-        all.filter(|table| table.job == Some(job.id))
+        all.filter(|table| table.job == Some(context.job.id))
             .map(|table| table.id),
     );
     if !own.is_empty() {

@@ -41,6 +41,7 @@ fn sources() -> String {
         crates.join("replication/replica/src"),
         crates.join("sql/translate/src"),
         crates.join("server/frontend/src"),
+        crates.join("server/transfer/src"),
         crates.join("language/expr/src"),
         crates.join("server/server/src"),
     ];

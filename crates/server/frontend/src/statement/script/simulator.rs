@@ -12,6 +12,7 @@ use ilmenite_alter::schema::check_equal_sizes;
 use ilmenite_catalog::{Name, TableId};
 use ilmenite_ddl::ValidationOutcome;
 use ilmenite_error::{Error, Result, WarningLevel, code};
+use ilmenite_explain::preview::{FindingKind, PreviewRow};
 use ilmenite_parser::{
     Admin, AlterAction, Ddl, ParsedStatement, PartitionChange, PrepareSource, SetItem, SetScope, Statement,
     Statements, TableName, source_tokens, sql,
@@ -24,7 +25,7 @@ use ilmenite_session::simulation::{HypotheticalPlanner, changed_tables, check_wr
 use ilmenite_session::statement::run_query_into;
 
 use super::simple_dml::simple_dml;
-use crate::schema_change::{FindingKind, PreviewRow, Previewer, nothing_to_drop};
+use crate::schema_change::{Previewer, nothing_to_drop};
 use crate::script_job::{preview_backfill, preview_dml};
 use crate::set::run_set;
 use crate::statement::preparable::check_preparable;

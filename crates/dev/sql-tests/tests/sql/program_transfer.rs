@@ -4,8 +4,8 @@ use std::path::Path;
 
 use ilmenite_auth::UserPrivileges;
 use ilmenite_error::Result;
+use ilmenite_frontend::Session;
 
-use crate::Session;
 use crate::testing::{Captured, Node};
 
 const SHOP: [&str; 11] = [
@@ -55,7 +55,7 @@ async fn clerk(node: &Node, root: &mut Session, privileges: &str) -> Session {
     let (accounts, mut session) = (node.engine.accounts(), Session::internal(&node.engine));
     let account = accounts.find("clerk", "%").unwrap();
     session
-        .ctx
+        .context()
         .act_as(UserPrivileges::new(&accounts, account, "%", Vec::new()));
     session
 }

@@ -10,16 +10,13 @@ use ilmenite_codec::key::partition_prefix_len;
 use ilmenite_embedded::{EmbeddedOptions, EmbeddedStore};
 use ilmenite_error::Result;
 use ilmenite_executor::{OkInfo, ResultSink, Row, StatementOutcome};
-use ilmenite_infoschema::show;
-use ilmenite_parser::{LexMode, Statement, TransactionStatement, parse_single};
+use ilmenite_frontend::Session;
+use ilmenite_parser::{LexMode, Statement, parse_single};
 use ilmenite_plan::ResultColumn;
-use ilmenite_session::{NodeServices, NodeServicesConfig, SessionContext, SessionEntry, statement};
+use ilmenite_session::{NodeServices, NodeServicesConfig, SessionContext, SessionEntry};
 use ilmenite_store::StoreRef;
 use ilmenite_testkit::data_directory;
 use ilmenite_types::Datum;
-
-use crate::replication::internal_session::InternalSessions;
-use crate::{Session, admin, analyze, import, lock_tables};
 
 pub(crate) struct Node {
     pub engine: Arc<NodeServices>,
@@ -56,7 +53,7 @@ impl Node {
             ..NodeServicesConfig::new(store, directory.path().join("scratch"))
         };
         Node {
-            engine: crate::open(config).await.unwrap(),
+            engine: ilmenite_frontend::open(config).await.unwrap(),
             _directory: directory,
         }
     }
@@ -175,90 +172,23 @@ pub(crate) async fn run_with_file(ctx: &mut SessionContext, text: &str, file: By
     if Arc::strong_count(&ctx.statement) == 2 && ctx.statement.stop_reason().is_none() {
         ctx.renew_statement(parsed.text.clone());
     }
-    let done = |()| StatementOutcome::default();
     captured.outcome = match &parsed.statement {
-        Statement::Query(query) => {
-            crate::statement::bulk_copy::run_or_copy(ctx, query, &[], &mut captured).await?
-        }
-        Statement::QueryInto { query, variables } => {
-            statement::run_query_into(ctx, query, &[], variables).await?
-        }
-        Statement::LoadData(load) => crate::statement::load::load_data(ctx, load, &mut captured).await?,
-        Statement::ImportInto(import) => import::import_into(ctx, import, &mut captured).await?,
-        Statement::CancelImport(id) => import::cancel(ctx, *id).await?,
-        Statement::Explain(explain) if explain.is_of_load() => {
-            Box::pin(crate::statement::load::explain_load(ctx, explain, &mut captured)).await?
-        }
-        Statement::Explain(explain) => {
-            crate::statement::explain::explain(ctx, explain, &[], &mut captured).await?
-        }
-        Statement::Transaction(statement) => transaction(ctx, statement).await.map(done)?,
-        Statement::Set(items) => {
-            let outcome = crate::set::run_set(ctx, items, &[]).await?;
-            // Apply the memory quota, as a real session does before each statement.
-            ctx.memory.set_quota(ctx.vars.mem_quota_query_bytes);
-            outcome
-        }
-        Statement::Do(expressions) => {
-            for expression in expressions {
-                statement::evaluate(ctx, expression, &[]).await?;
-            }
-            StatementOutcome::default()
-        }
-        Statement::Ddl(ddl) => crate::statement::bulk_copy::change_or_copy(ctx, ddl, &mut captured).await?,
-        Statement::Admin(statement) => {
-            admin::run(ctx, statement, Arc::new(InternalSessions), &mut captured).await?
-        }
-        Statement::Maintain {
-            kind,
-            tables,
-            partitions,
-        } => admin::maintain(ctx, kind, tables, partitions, &mut captured).await?,
-        Statement::Statistics { change, tables } => analyze::change_statistics(ctx, *change, tables).await?,
-        Statement::Backup(statement) => {
-            ilmenite_transfer::run_backup_or_restore(ctx, statement, &mut captured).await?
-        }
-        Statement::Export(export) => ilmenite_transfer::run_export(ctx, export, &mut captured).await?,
-        Statement::Show(show) => show::run(ctx, show, &mut captured).await?,
-        Statement::Account(statement) => {
-            ctx.check_writable()?;
-            crate::accounts::run_account(ctx, statement).await?
-        }
-        Statement::LockTables(tables) => lock_tables::lock_tables(ctx, tables).await.map(done)?,
-        Statement::FlushWithReadLock(tables) => lock_tables::flush(ctx, tables).await.map(done)?,
-        Statement::FlushStatistics(of, cluster) => analyze::flush(ctx, of, *cluster).await?,
-        Statement::UnlockTables => lock_tables::unlock_tables(ctx).await.map(done)?,
         Statement::Call(_) | Statement::Signal(_) | Statement::GetDiagnostics(_) => {
             // These statements need a whole session, so one borrows the context.
             let mut session = Session::internal(&ctx.engine);
-            std::mem::swap(&mut session.ctx, ctx);
+            std::mem::swap(session.context(), ctx);
             let result = Box::pin(session.dispatch(&parsed, &[], &mut captured)).await;
-            std::mem::swap(&mut session.ctx, ctx);
+            std::mem::swap(session.context(), ctx);
             result?
         }
-        other => panic!("not for this: {other:?}"),
+        _ => Session::run_in_context(ctx, &parsed, &[], &mut captured).await?,
     };
+    if matches!(parsed.statement, Statement::Set(_)) {
+        // Apply the memory quota, as a real session does before each statement.
+        ctx.memory.set_quota(ctx.vars.mem_quota_query_bytes);
+    }
     if let Some(found) = captured.outcome.found_rows.or(captured.outcome.rows_sent) {
         ctx.found_rows = found;
     }
     Ok(captured)
-}
-
-async fn transaction(ctx: &mut SessionContext, statement: &TransactionStatement) -> Result<()> {
-    match statement {
-        TransactionStatement::Begin {
-            read_only,
-            consistent_snapshot,
-            pessimistic,
-        } => {
-            ctx.txn
-                .begin(&ctx.vars, *read_only, *consistent_snapshot, *pessimistic)
-                .await
-        }
-        TransactionStatement::Commit(_) => ctx.txn.commit().await,
-        TransactionStatement::Rollback(_) => ctx.txn.rollback().await,
-        TransactionStatement::Savepoint(name) => ctx.txn.savepoint(&ctx.vars, name),
-        TransactionStatement::RollbackTo(name) => ctx.txn.rollback_to(name).await,
-        TransactionStatement::ReleaseSavepoint(name) => ctx.txn.release_savepoint(name),
-    }
 }

@@ -1,64 +1,6 @@
-//! The actions that a job step can perform, and the ways in which a step can fail.
-
-use ilmenite_alter::DdlError;
+//! The actions that a job step can perform.
 
 use crate::job::{Job, JobStage};
-
-/// The reason why a step did not commit.
-#[derive(Debug)]
-pub(super) enum StepError {
-    /// The job's row changed, the owner's term or the node's lease ended, or the commit's outcome is unknown.
-    /// The driver rereads the job.
-    Lost,
-    /// A wait was interrupted. The driver rereads the job.
-    Interrupted,
-    /// Transactions blocked the job for longer than `lock_wait_timeout`.
-    Outlasted,
-    Failed(DdlError),
-    /// An error that is never retried, regardless of its class. It typically comes from a failed task, which
-    /// has already exhausted its own retries.
-    Final(DdlError),
-}
-
-impl From<DdlError> for StepError {
-    fn from(error: DdlError) -> Self {
-        StepError::Failed(error)
-    }
-}
-
-impl From<ilmenite_store::Error> for StepError {
-    fn from(error: ilmenite_store::Error) -> Self {
-        use ilmenite_store::Error as E;
-        match error {
-            E::PreconditionFailed { .. } | E::CommitTooLate { .. } | E::Undetermined(_) => StepError::Lost,
-            other => StepError::Failed(other.into()),
-        }
-    }
-}
-
-impl From<ilmenite_catalog::Error> for StepError {
-    fn from(error: ilmenite_catalog::Error) -> Self {
-        use ilmenite_catalog::Error as E;
-        match error {
-            E::NotOwner | E::LeaseLost => StepError::Lost,
-            E::Store(error) => error.into(),
-            other => StepError::Failed(other.into()),
-        }
-    }
-}
-
-impl From<ilmenite_task::Error> for StepError {
-    fn from(error: ilmenite_task::Error) -> Self {
-        use ilmenite_task::Error as E;
-        match error {
-            E::NotOwner => StepError::Lost,
-            E::Store(error) => error.into(),
-            other => StepError::Failed(other.into()),
-        }
-    }
-}
-
-pub(super) type StepResult<T> = Result<T, StepError>;
 
 /// The change that a step's transaction makes to the job and the schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

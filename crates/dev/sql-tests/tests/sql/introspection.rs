@@ -4,7 +4,7 @@
 #[tokio::test(flavor = "multi_thread")]
 async fn introspection_queries_of_common_tools_work() {
     let node = crate::testing::Node::open().await;
-    let mut session = crate::Session::internal(&node.engine);
+    let mut session = ilmenite_frontend::Session::internal(&node.engine);
     let mut ask = async |text: &str| {
         let mut captured = crate::testing::Captured::default();
         let result = session.execute(text.as_bytes(), true, &mut captured).await;

@@ -354,7 +354,7 @@ async fn zero_that_is_written_while_a_column_becomes_auto_increment_is_never_pub
     let id = newest_job(s).await;
     ok(s, &format!("ADMIN COMPLETE DDL JOBS {id}")).await;
     let job = until(s, id, |job| job.state == JobState::RollbackDone).await;
-    assert_eq!(job.error.map(|error| error.code()), Some(8200));
+    assert_eq!(job.record.error.map(|error| error.code()), Some(8200));
     // A number that a writer allocates follows the values that writers have supplied.
     all(
         s,

@@ -1,25 +1,10 @@
+//! Tests the statements that manage accounts.
+
 use ilmenite_auth::Grants;
-use ilmenite_error::Result;
-use ilmenite_parser::{LexMode, Statement, parse_single};
 use ilmenite_session::SessionContext;
 
-use crate::testing::Node;
-
-async fn run(ctx: &mut SessionContext, text: &str) -> Result<()> {
-    let parsed = parse_single(text.as_bytes(), LexMode::default())?;
-    let Statement::Account(statement) = parsed.statement else {
-        panic!("{text} is not about accounts")
-    };
-    ctx.warnings.clear();
-    super::run_account(ctx, &statement).await.map(|_| ())
-}
-
-async fn code(ctx: &mut SessionContext, text: &str) -> u16 {
-    match run(ctx, text).await {
-        Err(e) => e.code,
-        Ok(()) => panic!("{text} was accepted"),
-    }
-}
+use super::fails;
+use crate::testing::{Node, run};
 
 fn grants(ctx: &SessionContext, user: &str) -> Vec<String> {
     let account = ctx.engine.find_account(user, "%").unwrap();
@@ -42,7 +27,7 @@ async fn accounts_can_be_created_altered_renamed_and_dropped() {
     );
     let v = ctx.engine.find_account("v", "%").unwrap();
     assert!(v.locked && v.credential.text().starts_with('*'));
-    assert_eq!(code(&mut ctx, "CREATE USER w, u").await, 1396);
+    assert_eq!(fails(&mut ctx, "CREATE USER w, u").await, 1396);
     assert!(
         ctx.engine.find_account("w", "%").is_none(),
         "a statement that failed made an account"
@@ -70,7 +55,7 @@ async fn accounts_can_be_created_altered_renamed_and_dropped() {
         );
     }
     assert_eq!(
-        code(
+        fails(
             &mut ctx,
             "CREATE USER x IDENTIFIED WITH mysql_native_password AS 'x'"
         )
@@ -78,13 +63,13 @@ async fn accounts_can_be_created_altered_renamed_and_dropped() {
         1827
     );
     assert_eq!(
-        code(&mut ctx, "CREATE USER x IDENTIFIED WITH nope BY 'x'").await,
+        fails(&mut ctx, "CREATE USER x IDENTIFIED WITH nope BY 'x'").await,
         1524
     );
     run(&mut ctx, "RENAME USER u2 TO u3").await.unwrap();
     assert!(ctx.engine.find_account("u3", "%").is_some() && ctx.engine.find_account("u2", "%").is_none());
     run(&mut ctx, "DROP USER u3, v2").await.unwrap();
-    assert_eq!(code(&mut ctx, "DROP USER u3").await, 1396);
+    assert_eq!(fails(&mut ctx, "DROP USER u3").await, 1396);
     run(&mut ctx, "DROP USER IF EXISTS u3").await.unwrap();
     assert_eq!(ctx.warnings.kept()[0].code, 3162);
     node.stop().await;
@@ -119,7 +104,7 @@ async fn privileges_are_granted_and_revoked_at_each_level() {
         ("REVOKE SELECT ON other.* FROM u", 1141),
         ("REVOKE SELECT ON test.nope FROM u", 1147),
     ] {
-        assert_eq!(code(&mut ctx, text).await, expected, "{text}");
+        assert_eq!(fails(&mut ctx, text).await, expected, "{text}");
     }
     run(&mut ctx, "REVOKE CREATE, SELECT ON test.t FROM u")
         .await
@@ -131,8 +116,8 @@ async fn privileges_are_granted_and_revoked_at_each_level() {
     assert_eq!(grants(&ctx, "u"), ["GRANT USAGE ON *.* TO `u`@`%`"]);
 
     let mut nobody = node.session_of(Grants::default());
-    assert_eq!(code(&mut nobody, "CREATE USER x").await, 1227);
-    assert_eq!(code(&mut nobody, "GRANT SELECT ON *.* TO u").await, 1045);
-    assert_eq!(code(&mut nobody, "GRANT SELECT ON test.* TO u").await, 1044);
+    assert_eq!(fails(&mut nobody, "CREATE USER x").await, 1227);
+    assert_eq!(fails(&mut nobody, "GRANT SELECT ON *.* TO u").await, 1045);
+    assert_eq!(fails(&mut nobody, "GRANT SELECT ON test.* TO u").await, 1044);
     node.stop().await;
 }

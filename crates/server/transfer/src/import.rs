@@ -21,6 +21,7 @@ use ilmenite_catalog::{TriggerEvent, TriggerInfo};
 use ilmenite_ddl::{ImportPreview, ImportRowSample};
 use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{ResultSink, StatementOutcome};
+use ilmenite_explain::preview::{PreviewRow, blocker_rows};
 use ilmenite_import::{
     ImportFilePreview, ImportReadSettings, find_files, infer_columns, local_path, split_files,
 };
@@ -29,14 +30,12 @@ use ilmenite_parser::sql::{Expr, walk_expressions};
 use ilmenite_parser::{ImportInto, ImportSource, LoadData, LoadTarget, OnDuplicate};
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
-use ilmenite_session::jobs::{job_settings, runs_async, wait_for_end};
+use ilmenite_session::jobs::{job_settings, option_value, runs_async, wait_for_end};
 use ilmenite_session::scratch::StatementTempDir;
 use ilmenite_vars::Scope;
 
-use crate::admin::setting;
-use crate::schema_change::{PreviewRow, in_the_way};
+use crate::load::plan_for_import;
 use crate::server_files::check_file;
-use crate::statement::load::plan_for_import;
 
 pub(crate) use explain::explained;
 use options::{format_of, specified_options};
@@ -59,7 +58,7 @@ const PART_BYTES: std::ops::Range<u64> = 32 << 20..1 << 30;
 const MAX_PARTS: u64 = 10_000;
 
 /// Executes IMPORT INTO. Like any DDL statement, it first commits the open transaction.
-pub(crate) async fn import_into(
+pub async fn import_into(
     ctx: &mut SessionContext,
     import: &ImportInto,
     sink: &mut dyn ResultSink,
@@ -162,7 +161,7 @@ pub(crate) async fn explain_import(
         &preview,
     );
     if !preview.in_place {
-        rows.extend(in_the_way(ctx, vec![preview.table]).await?);
+        rows.extend(blocker_rows(ctx, vec![preview.table]).await?);
     }
     rows.extend(explain::file_rows(file));
     Ok(rows)
@@ -300,7 +299,7 @@ pub(crate) async fn request_of(
     if let Some(threads) = import.threads {
         settings.concurrency = u32::try_from(threads).unwrap_or(u32::MAX);
     }
-    if let Some(bytes) = setting("tidb_ddl_reorg_max_write_speed", &import.max_write_speed)? {
+    if let Some(bytes) = option_value("tidb_ddl_reorg_max_write_speed", &import.max_write_speed)? {
         settings.max_write_speed_bytes = bytes;
     }
     if import.without_checksum {
@@ -477,7 +476,7 @@ fn check_variables(load: &LoadData) -> Result<()> {
 }
 
 /// Executes CANCEL IMPORT JOB and waits for the job to stop, which is quick.
-pub(crate) async fn cancel(ctx: &mut SessionContext, id: JobId) -> Result<StatementOutcome> {
+pub async fn cancel(ctx: &mut SessionContext, id: JobId) -> Result<StatementOutcome> {
     ilmenite_infoschema::show::find_import_job(ctx, id).await?;
     for (_, cancelled) in ctx.engine.ddl.cancel(&[id]).await {
         cancelled?;

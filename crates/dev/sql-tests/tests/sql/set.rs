@@ -1,26 +1,11 @@
+//! Tests SET.
+
 use ilmenite_auth::Grants;
-use ilmenite_error::Result;
-use ilmenite_parser::{LexMode, Statement, parse_single};
 use ilmenite_session::SessionContext;
 use ilmenite_vars::{Isolation, Scope, SessionVars};
 
-use crate::testing::Node;
-
-async fn set(ctx: &mut SessionContext, text: &str) -> Result<()> {
-    let parsed = parse_single(text.as_bytes(), LexMode::default())?;
-    let Statement::Set(items) = parsed.statement else {
-        panic!("{text} is no SET")
-    };
-    ctx.warnings.clear();
-    super::run_set(ctx, &items, &[]).await.map(|_| ())
-}
-
-async fn code(ctx: &mut SessionContext, text: &str) -> u16 {
-    match set(ctx, text).await {
-        Err(e) => e.code,
-        Ok(()) => panic!("{text} was accepted"),
-    }
-}
+use super::fails;
+use crate::testing::{Node, run};
 
 fn value(ctx: &SessionContext, name: &str) -> String {
     ctx.variable(name, Scope::Any).unwrap().to_string()
@@ -30,7 +15,7 @@ fn value(ctx: &SessionContext, name: &str) -> String {
 async fn set_changes_session_variables() {
     let node = Node::open().await;
     let mut ctx = node.session();
-    set(
+    run(
         &mut ctx,
         "SET autocommit = 0, sql_mode = 'ansi_quotes', @@session.time_zone = '+2:00', @x = 5",
     )
@@ -40,17 +25,17 @@ async fn set_changes_session_variables() {
     assert_eq!(value(&ctx, "sql_mode"), "ANSI_QUOTES");
     assert_eq!(value(&ctx, "time_zone"), "+02:00");
     assert_eq!(ctx.user_vars["x"].value, ilmenite_types::Datum::Int(5));
-    set(&mut ctx, "SET NAMES utf8mb4 COLLATE utf8mb4_general_ci")
+    run(&mut ctx, "SET NAMES utf8mb4 COLLATE utf8mb4_general_ci")
         .await
         .unwrap();
     assert_eq!(value(&ctx, "collation_connection"), "utf8mb4_general_ci");
-    set(&mut ctx, "SET character_set_results = NULL").await.unwrap();
+    run(&mut ctx, "SET character_set_results = NULL").await.unwrap();
     assert_eq!(value(&ctx, "character_set_results"), "");
-    set(&mut ctx, "SET collation_connection = latin1_bin")
+    run(&mut ctx, "SET collation_connection = latin1_bin")
         .await
         .unwrap();
     assert_eq!(value(&ctx, "character_set_connection"), "latin1");
-    set(
+    run(
         &mut ctx,
         "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED, READ ONLY",
     )
@@ -58,17 +43,17 @@ async fn set_changes_session_variables() {
     .unwrap();
     assert_eq!(ctx.vars.isolation, Isolation::ReadCommitted);
     assert!(ctx.vars.transaction_read_only);
-    set(&mut ctx, "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")
+    run(&mut ctx, "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")
         .await
         .unwrap();
     assert_eq!(ctx.vars.isolation, Isolation::ReadCommitted);
-    set(&mut ctx, "SET last_insert_id = 9").await.unwrap();
+    run(&mut ctx, "SET last_insert_id = 9").await.unwrap();
     assert_eq!(value(&ctx, "last_insert_id"), "9");
-    set(&mut ctx, "SET time_zone = DEFAULT, sql_mode = DEFAULT")
+    run(&mut ctx, "SET time_zone = DEFAULT, sql_mode = DEFAULT")
         .await
         .unwrap();
     assert_eq!(value(&ctx, "time_zone"), "SYSTEM");
-    set(&mut ctx, "SET tidb_ddl_reorg_batch_size = 1").await.unwrap();
+    run(&mut ctx, "SET tidb_ddl_reorg_batch_size = 1").await.unwrap();
     assert_eq!(value(&ctx, "tidb_ddl_reorg_batch_size"), "32");
     assert_eq!(ctx.warnings.kept()[0].code, 1292);
     node.stop().await;
@@ -91,15 +76,15 @@ async fn invalid_set_returns_mysql_error_codes_and_changes_nothing() {
         ("SET NAMES utf8mb4 COLLATE latin1_bin", 1253),
         ("SET GLOBAL tidb_ddl_reorg_worker_cnt = 'x'", 1232),
     ] {
-        assert_eq!(code(&mut ctx, text).await, expected, "{text}");
+        assert_eq!(fails(&mut ctx, text).await, expected, "{text}");
     }
-    assert_eq!(code(&mut ctx, "SET autocommit = 0, no_such = 1").await, 1193);
+    assert_eq!(fails(&mut ctx, "SET autocommit = 0, no_such = 1").await, 1193);
     assert!(
         ctx.vars.autocommit,
         "the first was set although the second is wrong"
     );
     let mut nobody = node.session_of(Grants::default());
-    assert_eq!(code(&mut nobody, "SET GLOBAL max_connections = 5").await, 1227);
+    assert_eq!(fails(&mut nobody, "SET GLOBAL max_connections = 5").await, 1227);
     node.stop().await;
 }
 
@@ -107,7 +92,7 @@ async fn invalid_set_returns_mysql_error_codes_and_changes_nothing() {
 async fn global_values_are_stored_and_seen_by_sessions_that_begin_later() {
     let node = Node::open().await;
     let mut ctx = node.session();
-    set(
+    run(
         &mut ctx,
         "SET GLOBAL tidb_ddl_reorg_worker_cnt = 8, GLOBAL autocommit = OFF",
     )
@@ -126,9 +111,9 @@ async fn global_values_are_stored_and_seen_by_sessions_that_begin_later() {
             .iter()
             .any(|(name, value)| name == "tidb_ddl_reorg_worker_cnt" && &value[..] == b"8")
     );
-    set(&mut ctx, "SET GLOBAL autocommit = DEFAULT").await.unwrap();
+    run(&mut ctx, "SET GLOBAL autocommit = DEFAULT").await.unwrap();
     assert!(SessionVars::new(&node.engine.globals).autocommit);
-    set(&mut ctx, "SET GLOBAL tidb_service_scope = 'Background'")
+    run(&mut ctx, "SET GLOBAL tidb_service_scope = 'Background'")
         .await
         .unwrap();
     assert_eq!(node.engine.catalog.service_scope(), "background");
@@ -152,7 +137,7 @@ async fn storage_uri_is_validated_and_its_secrets_are_masked() {
 
     let directory = tempfile::tempdir().unwrap();
     let uri = format!("file://{}", directory.path().display());
-    set(&mut ctx, &format!("SET GLOBAL tidb_cloud_storage_uri = '{uri}'"))
+    run(&mut ctx, &format!("SET GLOBAL tidb_cloud_storage_uri = '{uri}'"))
         .await
         .unwrap();
     assert_eq!(&*node.engine.globals.get("tidb_cloud_storage_uri"), uri);
@@ -163,7 +148,7 @@ async fn storage_uri_is_validated_and_its_secrets_are_masked() {
     );
 
     let bad = "SET GLOBAL tidb_cloud_storage_uri = 'nope://bucket/x?secret-access-key=hush'";
-    let error = set(&mut ctx, bad).await.unwrap_err();
+    let error = run(&mut ctx, bad).await.map(drop).unwrap_err();
     assert!(error.code == 1231 && !error.message.contains("hush"), "{error}");
     assert_eq!(
         &*node.engine.globals.get("tidb_cloud_storage_uri"),
@@ -171,7 +156,7 @@ async fn storage_uri_is_validated_and_its_secrets_are_masked() {
         "a refused URI took effect"
     );
 
-    set(&mut ctx, "SET GLOBAL tidb_cloud_storage_uri = ''")
+    run(&mut ctx, "SET GLOBAL tidb_cloud_storage_uri = ''")
         .await
         .unwrap();
     node.stop().await;
@@ -191,14 +176,14 @@ async fn set_default_also_resets_the_paired_variable() {
         for (keyword, scope) in [("SESSION", Scope::Session), ("GLOBAL", Scope::Global)] {
             let before = ctx.variable(paired, scope).unwrap().to_string();
             let change = format!("SET {keyword} {name} = {changed}");
-            set(&mut ctx, &change).await.unwrap();
+            run(&mut ctx, &change).await.unwrap();
             assert_ne!(
                 &*ctx.variable(paired, scope).unwrap(),
                 before.as_str(),
                 "{change}"
             );
             let reset = format!("SET {keyword} {name} = DEFAULT");
-            set(&mut ctx, &reset).await.unwrap();
+            run(&mut ctx, &reset).await.unwrap();
             assert_eq!(&*ctx.variable(paired, scope).unwrap(), before.as_str(), "{reset}");
         }
     }

@@ -2,11 +2,11 @@
 
 use ilmenite_binlog::{Query, QueryCharsets, QueryStatus, sql_mode_bits};
 use ilmenite_error::Result;
+use ilmenite_frontend::SourceTranslator;
 use ilmenite_replica::{Filter, Flavor, SourceInfo, SourceStatement, follow_statement};
 use ilmenite_session::SessionContext;
 
 use super::{ok, rows};
-use crate::schema_change::SourceTranslator;
 use crate::testing::Node;
 
 /// The time of every statement: 2020-09-13 12:26:40 UTC.

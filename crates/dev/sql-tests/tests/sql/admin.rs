@@ -8,14 +8,8 @@ use ilmenite_catalog::PinOutcome;
 use ilmenite_executor::StopReason;
 use ilmenite_plan::Privilege;
 
+use super::fails;
 use crate::testing::{Captured, Node, run};
-
-async fn code(ctx: &mut ilmenite_session::SessionContext, text: &str) -> u16 {
-    match run(ctx, text).await {
-        Err(e) => e.code,
-        Ok(found) => panic!("{text}: {:?}", found.text()),
-    }
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn add_index_on_an_empty_table_appears_in_admin_show_ddl() {
@@ -77,7 +71,7 @@ async fn add_index_on_an_empty_table_appears_in_admin_show_ddl() {
     .await
     .unwrap();
     assert_eq!(some.column("TABLE_NAME"), ["t"]);
-    assert_eq!(code(&mut ctx, "ADMIN SHOW DDL JOBS WHERE nope = 1").await, 1054);
+    assert_eq!(fails(&mut ctx, "ADMIN SHOW DDL JOBS WHERE nope = 1").await, 1054);
 
     let ids = jobs.column("JOB_ID");
     let queries = run(&mut ctx, &format!("ADMIN SHOW DDL JOB QUERIES {}", ids[1]))
@@ -167,7 +161,7 @@ async fn invalid_ddl_and_admin_statements_return_mysql_error_codes() {
         ("ADMIN ALTER DDL JOBS 1 THREAD = 100000", 1231),
         ("ADMIN ALTER DDL JOBS 999999 THREAD = 8", 8224),
     ] {
-        assert_eq!(code(&mut ctx, text).await, expected, "{text}");
+        assert_eq!(fails(&mut ctx, text).await, expected, "{text}");
     }
     run(&mut ctx, "CREATE TABLE IF NOT EXISTS t (a INT)")
         .await
@@ -182,7 +176,7 @@ async fn invalid_ddl_and_admin_statements_return_mysql_error_codes() {
         [["999999", "error: [ddl:8224]DDL Job:999999 not found"]]
     );
     ctx.database = None;
-    assert_eq!(code(&mut ctx, "ALTER TABLE t ADD INDEX j (a)").await, 1046);
+    assert_eq!(fails(&mut ctx, "ALTER TABLE t ADD INDEX j (a)").await, 1046);
     node.stop().await;
 }
 
@@ -199,7 +193,7 @@ async fn ddl_and_admin_statements_require_privileges() {
         ("ADMIN SHOW DDL", 1227),
         ("ADMIN CANCEL DDL JOBS 1", 1227),
     ] {
-        assert_eq!(code(&mut ctx, text).await, expected, "{text}");
+        assert_eq!(fails(&mut ctx, text).await, expected, "{text}");
     }
     let mut grants = Grants::default();
     grants
@@ -207,7 +201,7 @@ async fn ddl_and_admin_statements_require_privileges() {
         .insert("test".into(), PrivilegeSet::of([Privilege::Index]));
     let mut ctx = node.session_of(grants);
     run(&mut ctx, "CREATE INDEX i ON t (a)").await.unwrap();
-    assert_eq!(code(&mut ctx, "ALTER TABLE t ADD INDEX j (a)").await, 1142);
+    assert_eq!(fails(&mut ctx, "ALTER TABLE t ADD INDEX j (a)").await, 1142);
     node.stop().await;
 }
 
@@ -229,7 +223,7 @@ async fn kill_cancels_the_job_but_a_client_disconnect_does_not() {
         ));
         let mut waiting = node.session();
         let statement = waiting.statement.clone();
-        let alter = tokio::spawn(async move { code(&mut waiting, "ALTER TABLE t ADD INDEX i (a)").await });
+        let alter = tokio::spawn(async move { fails(&mut waiting, "ALTER TABLE t ADD INDEX i (a)").await });
         let blocked = async {
             while node.engine.ddl.blockers().await.unwrap().is_empty() {
                 tokio::time::sleep(Duration::from_millis(5)).await;

@@ -10,7 +10,8 @@ use ilmenite_import::StagedRows;
 use ilmenite_parser::{ImportInto, ImportSource, LoadData};
 use ilmenite_session::SessionContext;
 use ilmenite_session::scratch::{StatementTempDir, no_room};
-use ilmenite_transfer::run_whole_query;
+
+use crate::export::run_whole_query;
 
 const BUFFER_BYTES: usize = 1 << 20;
 

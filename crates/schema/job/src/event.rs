@@ -8,9 +8,9 @@ use ilmenite_store::rows::encode;
 use ilmenite_store::{Check, Timestamp, Transaction};
 use serde::{Deserialize, Serialize};
 
-use super::Job;
+use crate::JobRecord;
 
-pub(crate) const EVENT_PREFIX: &[u8] = b"i/ddl/event/";
+pub const EVENT_PREFIX: &[u8] = b"i/ddl/event/";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -39,19 +39,14 @@ pub struct JobEvent {
 json_codec!(JobEvent);
 
 impl JobEvent {
-    pub(crate) fn key(&self) -> Bytes {
+    pub fn key(&self) -> Bytes {
         [EVENT_PREFIX, &self.at.0.to_be_bytes()].concat().into()
     }
 }
 
-impl Job {
+impl JobRecord {
     /// Adds an event to the transaction if webhook events are enabled for this job.
-    pub(crate) fn announce(
-        &self,
-        txn: &mut Transaction,
-        kind: EventKind,
-        reason: Option<String>,
-    ) -> Result<()> {
+    pub fn announce(&self, txn: &mut Transaction, kind: EventKind, reason: Option<String>) -> Result<()> {
         if self.announces {
             let event = JobEvent {
                 at: txn.start_ts(),

@@ -16,6 +16,8 @@ use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{
     LoadDataSummary, ResultSink, StatementOutcome, TxnHandle, insert_fires_triggers, load,
 };
+use ilmenite_explain::preview::{PreviewRow, changes_shown};
+use ilmenite_explain::send;
 use ilmenite_formats::BYTE_ORDER_MARK;
 use ilmenite_import::{ImportFilePreview, gives_numbers};
 use ilmenite_parser::{
@@ -34,16 +36,14 @@ use ilmenite_stats::write_counters;
 use ilmenite_store::Timestamp;
 use ilmenite_vars::Scope;
 
-use super::explain::{changes_shown, send};
 use crate::import::{explain_import, explained, job_of, look, receive, request_of, submit};
-use crate::schema_change::PreviewRow;
 use crate::server_files::check_file;
 
 /// The name under which the client's file is stored in the temporary directory.
 const RECEIVED: &str = "received";
 
 /// Runs LOAD DATA.
-pub(crate) async fn load_data(
+pub async fn load_data(
     ctx: &mut SessionContext,
     statement: &LoadData,
     sink: &mut dyn ResultSink,
@@ -259,7 +259,7 @@ const LOCK_WAIT_SECONDS: u64 = 1;
 
 /// Returns the minimum input size for a bulk import (`ilmenite_load_import_min_bytes`). 0 disables bulk
 /// imports.
-pub(crate) fn least_bytes(ctx: &SessionContext) -> Result<u64> {
+pub fn least_bytes(ctx: &SessionContext) -> Result<u64> {
     let text = ctx.variable("ilmenite_load_import_min_bytes", Scope::Session)?;
     text.parse().map_err(|_| {
         Error::bug(format!(
@@ -269,13 +269,13 @@ pub(crate) fn least_bytes(ctx: &SessionContext) -> Result<u64> {
 }
 
 /// Returns whether the table has not been created yet, in which case it has no ID.
-pub(crate) fn is_new(table: &TableInfo) -> bool {
+pub fn is_new(table: &TableInfo) -> bool {
     table.id == 0
 }
 
 /// Returns the reason why the statement cannot run as a bulk import, or `None` if it can when its input is
 /// large enough.
-pub(crate) async fn why_no_import(
+pub async fn why_no_import(
     ctx: &SessionContext,
     load: &LoadData,
     table: &TableInfo,
@@ -349,13 +349,13 @@ pub(crate) async fn why_no_import(
 
 /// Returns whether rows are assigned row IDs or AUTO_INCREMENT values in input order, which requires reading
 /// the input sequentially.
-pub(crate) fn numbers_rows(load: &LoadData, table: &TableInfo) -> bool {
+pub fn numbers_rows(load: &LoadData, table: &TableInfo) -> bool {
     !table.has_clustered_key() || gives_numbers(load, table) == Some(false)
 }
 
 /// Returns whether no DDL job or distributed task is active. A statement runs as a bulk import only in that
 /// case, because the import could otherwise queue behind index builds while its table is locked.
-pub(crate) async fn slots_are_free(ctx: &SessionContext) -> Result<bool> {
+pub async fn slots_are_free(ctx: &SessionContext) -> Result<bool> {
     let tasks = ctx.engine.node.tasks.list().await.map_err(DdlError::from)?;
     Ok(ctx.engine.ddl.running().await? == 0 && tasks.iter().all(|task| task.state.is_final()))
 }
@@ -379,7 +379,7 @@ fn uri_of(path: &Path, least_bytes: u64) -> Option<String> {
 
 /// The input files of a bulk import that runs on behalf of LOAD DATA, INSERT … SELECT or CREATE TABLE …
 /// SELECT.
-pub(crate) struct ImportInputFiles {
+pub struct ImportInputFiles {
     pub uri: String,
     /// `Query` if the files hold the staged rows of a query, and `Uri` for a text file.
     pub kind: ImportSource,
@@ -465,7 +465,7 @@ async fn load_by_import(
 
 /// Submits the import job and waits for it. Returns `None` if nothing was imported and the caller must use a
 /// transaction.
-pub(crate) async fn try_import(
+pub async fn try_import(
     ctx: &mut SessionContext,
     statement: &LoadData,
     table: &TableInfo,
@@ -513,7 +513,7 @@ pub(crate) async fn try_import(
 }
 
 /// Runs EXPLAIN for LOAD DATA or IMPORT INTO.
-pub(crate) async fn explain_load(
+pub async fn explain_load(
     ctx: &mut SessionContext,
     explain: &Explain,
     sink: &mut dyn ResultSink,

@@ -7,9 +7,9 @@ use ilmenite_auth::UserPrivileges;
 use ilmenite_base::JsonCodec;
 use ilmenite_catalog::{Meta, TableInfo};
 use ilmenite_error::Result;
+use ilmenite_frontend::Session;
 use ilmenite_store::{CommitOptions, run_txn};
 
-use crate::Session;
 use crate::testing::{Captured, Node};
 
 async fn try_sql(session: &mut Session, text: &str) -> Result<Vec<String>> {
@@ -398,7 +398,7 @@ async fn accounts_and_settings_return_unless_the_server_is_in_use() {
     )
     .await;
     let accounts = node.engine.accounts();
-    s.ctx.act_as(UserPrivileges::new(
+    s.context().act_as(UserPrivileges::new(
         &accounts,
         accounts.find("app", "%").unwrap(),
         "%",

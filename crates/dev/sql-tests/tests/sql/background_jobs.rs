@@ -118,3 +118,45 @@ async fn backups_and_restores_belong_to_their_account_and_keep_no_credentials() 
     }
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn analyze_is_a_job_if_it_is_asynchronous_or_the_table_is_large() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    ok(s, "SET GLOBAL tidb_enable_auto_analyze = OFF").await;
+    super::numbers(s).await;
+    let jobs = "SELECT TABLE_NAME, STATE, ROW_COUNT FROM information_schema.ddl_jobs WHERE JOB_TYPE = 'analyze table'";
+    ok(s, "ANALYZE TABLE numbers").await;
+    assert!(rows(s, jobs).await.is_empty());
+
+    let (engine, id) = (
+        &node.engine,
+        node.engine.catalog.view().table("test", "numbers").unwrap().id,
+    );
+    let options = engine.catalog.commit_options().unwrap();
+    let grown = ilmenite_stats::write_counters::update(&engine.store, id, options, |written| {
+        written.rows += 1_000_000
+    });
+    grown.await.unwrap();
+    assert_eq!(
+        rows(s, "ANALYZE TABLE numbers WITH 100 SAMPLES").await,
+        ["test.numbers|analyze|status|OK"]
+    );
+    assert!(rows(s, "SHOW WARNINGS").await[0].starts_with("Note|1105|The most frequent values"));
+    assert_eq!(rows(s, jobs).await, ["numbers|synced|10000"]);
+
+    ok(s, "DROP STATS numbers").await;
+    ok(s, "SET ilmenite_ddl_async = ON").await;
+    let queued = ok(s, "ANALYZE TABLE missing, numbers").await.column("JOB_ID");
+    assert_eq!(
+        rows(s, "SHOW WARNINGS").await,
+        ["Warning|1105|Table 'test.missing' doesn't exist"]
+    );
+    ok(s, &format!("ADMIN WAIT FOR DDL JOBS {}", queued.concat())).await;
+    let statistics = ilmenite_stats::read(&engine.store, &[id])
+        .await
+        .unwrap()
+        .remove(0);
+    assert_eq!(statistics.unwrap().rows, 10_000);
+    node.stop().await;
+}

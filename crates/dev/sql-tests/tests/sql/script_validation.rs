@@ -252,7 +252,7 @@ async fn all_nodes_read_one_snapshot_and_leave_nothing_behind() {
             .await,
         );
     }
-    // The second node is not the DDL owner, so it cannot cancel a task itself.
+    // The second node is not the DDL owner.
     let (s, writer) = (&mut nodes[1].session(), &mut nodes[0].session());
     all(
         s,

@@ -1,5 +1,10 @@
 //! Tests that run SQL statements against a real node, and the helpers that these tests share.
 
+// A statement's future type is nested more deeply than the compiler's default recursion limit allows.
+#![recursion_limit = "256"]
+
+mod accounts;
+mod admin;
 mod alter;
 mod background_jobs;
 mod backup;
@@ -42,6 +47,7 @@ mod introspection;
 mod isolation;
 mod job_control;
 mod job_privileges;
+mod known_bugs;
 mod large_queries;
 mod load_data_as_import;
 mod lock_free_changes;
@@ -66,11 +72,13 @@ mod row_expiry;
 mod row_validity;
 mod script_validation;
 mod select;
+mod set;
 mod show;
 mod skip_scans;
 mod snapshots;
 mod spatial_indexes;
 mod table_checksums;
+mod testing;
 mod transactions;
 mod undo;
 mod undo_definitions;

@@ -3,10 +3,9 @@
 use ilmenite_alter::{ImportInto, OnDuplicate};
 use ilmenite_ddl::ImportPreview;
 use ilmenite_error::Error;
+use ilmenite_explain::preview::{PreviewRow, resource_rows};
 use ilmenite_import::ImportFilePreview;
 use ilmenite_session::SessionContext;
-
-use crate::schema_change::{PreviewRow, what_it_takes};
 
 /// The maximum number of warnings of the first rows that are shown.
 const WARNINGS_SHOWN: usize = 10;
@@ -95,7 +94,7 @@ pub(crate) fn explained(
         rows: Some(with_table + among),
         ..PreviewRow::new("conflicts", fate, info)
     });
-    rows.extend(what_it_takes(
+    rows.extend(resource_rows(
         &estimate.build,
         ctx.engine.price(&estimate.build.cost),
     ));

@@ -100,8 +100,6 @@ impl Cluster {
 
     async fn until_nothing_is_left(&self) {
         for _ in 0..3_000 {
-            // Ignore errors, because this cleanup may conflict with the node's own background cleanup.
-            let _swept = self.nodes[0].engine.analyses.sweep().await;
             if !self.is_anything_left().await {
                 return;
             }
@@ -205,8 +203,7 @@ async fn abandoned_analyze_stops_and_cleans_up() {
     cluster.grow_to(NODES).await;
     let analyze = "ANALYZE TABLE t";
 
-    // ANALYZE is killed on a node that is not the DDL owner and therefore cannot cancel the distributed task
-    // itself.
+    // ANALYZE is killed on a node that is not the DDL owner.
     cluster.shut();
     let s = &mut cluster.nodes[1].session();
     let statement = s.statement.clone();
