@@ -33,19 +33,6 @@ pub enum Mutation {
 }
 
 impl Mutation {
-    pub const ALL: [Mutation; 10] = [
-        Mutation::NoFencing,
-        Mutation::NoLeaseCheck,
-        Mutation::NoReconcile,
-        Mutation::ErrorIsEmpty,
-        Mutation::GapInRanges,
-        Mutation::InputsDeletedEarly,
-        Mutation::GoesOnWriting,
-        Mutation::EntriesLeft,
-        Mutation::MovesForgotten,
-        Mutation::LockRecordsLeft,
-    ];
-
     pub fn broken_store(self) -> InjectedStoreBugs {
         InjectedStoreBugs {
             ignores_preconditions: self == Mutation::NoFencing,

@@ -3,7 +3,6 @@
 mod many_jobs;
 mod many_partitions;
 mod newer_version;
-mod partitions;
 mod scale;
 mod scenarios;
 mod seeds;

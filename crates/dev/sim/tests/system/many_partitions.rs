@@ -31,7 +31,7 @@ async fn cost_of(sim: &Arc<Sim>, statement: DdlStatement, settings: JobSettings)
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let finished = jobs::finished_jobs(sim).pop().expect("a finished job");
-    assert_eq!((Some(finished.id), finished.error), (job, None));
+    assert_eq!((Some(finished.id), finished.record.error), (job, None));
     Cost {
         store: node.link.usage().since(&store),
         allocated_bytes: heap::usage_of(node.number).allocated_bytes - heap.allocated_bytes,

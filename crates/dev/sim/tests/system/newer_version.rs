@@ -9,57 +9,12 @@ use ilmenite_alter::{AlterAction, JobSettings};
 use ilmenite_base::ErrorClass;
 use ilmenite_ddl::{JobStage, JobState};
 use ilmenite_sim::jobs::{self, finished_jobs, live_jobs};
-use ilmenite_sim::mutation::Mutation;
 use ilmenite_sim::node::Node;
-use ilmenite_sim::run::{self, Report, Trace, run_course};
+use ilmenite_sim::run::{self, Trace, run_course};
 use ilmenite_sim::settings::Settings;
-use ilmenite_sim::sim::Sim;
 use ilmenite_sim::{dml, newer_version, table};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-
-/// Runs DML clients on the only table while a newer version makes that table unreadable and adds an index to
-/// it.
-async fn taken_over(sim: Arc<Sim>) {
-    run::setup(&sim, &mut StdRng::seed_from_u64(1)).await;
-    let mut clients = tokio::task::JoinSet::new();
-    for me in 0..sim.settings.dml.clients {
-        clients.spawn(dml::client(sim.clone(), me, me as u64));
-    }
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    newer_version::visit(sim.clone(), 0, Duration::from_secs(3), true).await;
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    let has_index = |node: &Arc<Node>| {
-        let table = table::find(&node.catalog, "t0");
-        table.is_some_and(|table| table.indexes.iter().any(|index| index.name.lower == "n0"))
-    };
-    if !sim.nodes().iter().all(has_index) {
-        sim.violation("the new index is missing on at least one node".into());
-    }
-    sim.writers_stop.cancel();
-    while clients.join_next().await.is_some() {}
-    run::verdict(&sim).await;
-}
-
-fn report(mutation: Option<Mutation>) -> Report {
-    let mut settings = Settings::still(3, 100);
-    (settings.dml.clients, settings.dml.think_ms) = (4, 20);
-    settings.mutation = mutation;
-    run_course(settings, Trace::Keep, taken_over)
-}
-
-#[test]
-fn writes_to_an_unreadable_table_are_detected() {
-    let good = report(None);
-    assert!(good.passed() && good.commits > 50, "{good}");
-    let broken = report(Some(Mutation::GoesOnWriting));
-    for found in ["TWO VERSIONS APART", "WRONG INDEX"] {
-        assert!(
-            broken.violations.iter().any(|v| v.starts_with(found)),
-            "{found}: {broken}"
-        );
-    }
-}
 
 /// Checks that nodes reject access to an unreadable table with a transient error that names the table.
 /// Clients and a running job must resume when the table becomes readable again.
@@ -127,7 +82,7 @@ fn unreadable_table_is_reported_and_jobs_wait_for_it() {
             .into_iter()
             .find(|job| job.id == id)
             .expect("in the history");
-        assert_eq!((ended.state, ended.error), (JobState::Synced, None));
+        assert_eq!((ended.state, ended.record.error), (JobState::Synced, None));
         sim.writers_stop.cancel();
         while clients.join_next().await.is_some() {}
         run::verdict(&sim).await;

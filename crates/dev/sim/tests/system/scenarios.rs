@@ -1,7 +1,9 @@
 //! Scripted regression tests for bugs that random seeds exposed. Each test fails without its fix.
 
 mod failover;
+mod planted_bugs;
 mod rare_branches;
+mod registered_kinds;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -89,7 +91,7 @@ async fn ended(sim: &Arc<Sim>, id: i64) -> Job {
 
 async fn synced(sim: &Arc<Sim>, id: i64) {
     let job = ended(sim, id).await;
-    assert_eq!((job.state, job.error), (JobState::Synced, None));
+    assert_eq!((job.state, job.record.error), (JobState::Synced, None));
 }
 
 fn owner(sim: &Sim) -> Arc<Node> {
@@ -231,7 +233,7 @@ fn errors_during_cancel_are_retried_and_keep_the_cancel_reason() {
             *sim.world.rates.lock() = sim.settings.rates;
             for _ in 0..20_000 {
                 let Some(job) = live(&sim, id) else { break };
-                if let Some(retry) = job.retry.filter(|retry| retry.attempts >= 6) {
+                if let Some(retry) = job.record.retry.filter(|retry| retry.attempts >= 6) {
                     // The five backoffs before the sixth attempt last at least 50, 100, 200, 400 and 800 ms.
                     let took_ms = ilmenite_base::clock::wall_ms() - retry.since_ms;
                     assert!(took_ms > 1500, "{} attempts within {took_ms} ms", retry.attempts);
@@ -340,7 +342,7 @@ fn a_job_that_fails_while_it_is_paused_ends_with_its_error() {
         tokio::time::sleep(Duration::from_secs(1)).await;
         sim.world.objects.lock().set_fault(BucketFault::None);
         let job = ended(&sim, id).await;
-        assert_eq!(job.error.map(|e| e.code()), Some(1062));
+        assert_eq!(job.record.error.map(|e| e.code()), Some(1062));
     });
 }
 
@@ -449,37 +451,6 @@ fn schema_change_waits_for_a_delayed_commit() {
     });
 }
 
-/// Injects store errors while a build is being planned. A plan must cover the whole table or fail.
-/// Verification is off so that it cannot hide an incomplete plan.
-#[test]
-fn planning_errors_never_produce_an_incomplete_plan() {
-    course(Settings::still(2, 300), |sim| async move {
-        let node = owner(&sim);
-        let settings = ilmenite_alter::JobSettings {
-            verify: ilmenite_alter::VerifyLevel::Off,
-            ..jobs::plain_settings()
-        };
-        for n in 0..12 {
-            let name = format!("i{n}");
-            let statement = add_index(&name, n % 2 == 0);
-            let id = jobs::submit(&sim, &node, 0, statement, settings.clone(), false)
-                .await
-                .expect("submitted");
-            at_stage(&sim, id, JobStage::WriteOnly).await;
-            sim.world.rates.lock().error = 0.1;
-            let has = |row: &[u8], word: &[u8]| row.windows(word.len()).any(|w| w == word);
-            until("a plan", || {
-                let tasks = sim.world.pairs(b"i/task/t/");
-                !sim.world.pairs(b"i/task/s/").is_empty()
-                    || tasks.iter().any(|(_, row)| has(row, b"\"succeed\""))
-            })
-            .await;
-            *sim.world.rates.lock() = Default::default();
-            synced(&sim, id).await;
-        }
-    });
-}
-
 /// Checks that a duplicate is detected when different subtasks read the two rows.
 #[test]
 fn a_duplicate_across_subtasks_is_found() {
@@ -513,7 +484,7 @@ fn a_duplicate_across_subtasks_is_found() {
         })
         .await;
         assert!(reads > 1, "one subtask read all of it");
-        let error = ended(&sim, id).await.error.expect("a duplicate");
+        let error = ended(&sim, id).await.record.error.expect("a duplicate");
         assert_eq!(error.to_string(), "Duplicate entry '-7' for key 't0.u'");
     });
 }

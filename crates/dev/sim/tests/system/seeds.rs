@@ -1,10 +1,8 @@
-//! Runs the simulation in the test suite with fixed and new seeds. Also checks that runs are deterministic
-//! and that deliberate bugs are detected.
+//! Runs the simulation in the test suite with fixed and new seeds. Also checks that runs are deterministic.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use ilmenite_sim::mutation::Mutation;
 use ilmenite_sim::run::{Trace, run_seed};
 use ilmenite_testkit::by_tier;
 
@@ -119,34 +117,4 @@ fn same_seed_produces_the_same_events() {
         assert!(!hashes.contains(&one.hash), "seed {seed}");
         hashes.push(one.hash);
     }
-}
-
-/// Checks that the simulation detects each deliberate bug, with a seed that is known to expose it.
-#[test]
-fn deliberate_bugs_are_detected() {
-    let mut undetected = Vec::new();
-    for mutation in Mutation::ALL {
-        let seed = match mutation {
-            Mutation::NoReconcile => 343,
-            Mutation::NoLeaseCheck => 15,
-            Mutation::ErrorIsEmpty => 11,
-            Mutation::GapInRanges => 1,
-            Mutation::LockRecordsLeft => 17,
-            Mutation::NoFencing => 4,
-            Mutation::GoesOnWriting => 24,
-            Mutation::EntriesLeft => 7,
-            // Random seeds rarely expose this bug, because two rows must have the same index key at a precise
-            // moment. A scripted scenario in `partitions.rs` covers it instead.
-            Mutation::MovesForgotten => continue,
-            Mutation::InputsDeletedEarly => 2,
-        };
-        if run_seed(seed, Some(mutation), Trace::No).passed() {
-            undetected.push(mutation);
-        }
-    }
-    assert!(
-        undetected.is_empty(),
-        "the seeds of {undetected:?} are stale, or a check has stopped working; find others with: \
-         ilmenite-sim --seeds 0..600 --stop --mutation NAME"
-    );
 }

@@ -14,7 +14,7 @@ async fn assert_succeeds(sim: &Sim, id: i64) {
     until("the job's end", || live(sim, id).is_none()).await;
     let job = finished_jobs(sim).into_iter().find(|job| job.id == id);
     let job = job.expect("the job is in the history");
-    assert_eq!((job.state, job.error), (JobState::Synced, None));
+    assert_eq!((job.state, job.record.error), (JobState::Synced, None));
 }
 
 /// Guards against a "snapshot too old" error rolling back a job instead of being retried.
