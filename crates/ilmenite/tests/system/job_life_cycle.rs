@@ -16,14 +16,17 @@ use crate::support::{Server, admin_check, error, files_below, job, rows, run, va
 
 /// There is a slot for each held subtask.
 const ARGS: [&str; 3] = ["--slots=16", "--log-bin", "--memory-limit=8GiB"];
-/// The steps of the tasks in which the jobs are held. The backfill waits for a row lock instead.
-const HELD_STEPS: [&str; 4] = ["read-index", "copy", "write", "restore"];
+/// The points at which the jobs are held. Those that run statements wait for a row lock instead.
+const HELD_STEPS: [&str; 5] = ["read-index", "copy", "write", "restore", "analyze"];
+const ROW_LOCKS: &str = "BEGIN; SELECT * FROM updated WHERE id = 550 FOR UPDATE; \
+    SELECT * FROM files.filled WHERE id = 550 FOR UPDATE; SELECT * FROM undone WHERE id = 550 FOR UPDATE; \
+    SELECT * FROM expired WHERE id = 1550 FOR UPDATE";
 /// The count and the sum of the rows of a table that `Jobs::start` has filled.
 const ALL_ROWS: &str = "1000 500500";
 
 struct Kind {
     job_type: &'static str,
-    /// The statement, in which `$DIR` is the test's directory.
+    /// The statement, in which `$DIR` is the test's directory, and `$JOB` a backfill that can be undone.
     statement: &'static str,
     effect: Effect,
 }
@@ -35,7 +38,7 @@ enum Effect {
     File(&'static str, &'static str),
 }
 
-const KINDS: [Kind; 7] = [
+const KINDS: [Kind; 11] = [
     Kind {
         job_type: "add index",
         statement: "ALTER TABLE indexed ADD INDEX added (n)",
@@ -71,6 +74,29 @@ const KINDS: [Kind; 7] = [
         statement: "RESTORE TABLE original TO recovered FROM 'file://$DIR/archive' UNTIL END",
         effect: Effect::Rows("SELECT COUNT(*), SUM(n) FROM recovered"),
     },
+    Kind {
+        job_type: "analyze table",
+        statement: "ANALYZE TABLE original",
+        effect: Effect::Rows(
+            "SELECT MAX(ROW_COUNT), 500500 FROM information_schema.ddl_jobs WHERE JOB_TYPE = 'analyze table'",
+        ),
+    },
+    Kind {
+        job_type: "expire rows",
+        statement: "SET GLOBAL tidb_ttl_job_enable = ON",
+        effect: Effect::Rows("SELECT COUNT(*), SUM(id) FROM expired"),
+    },
+    Kind {
+        job_type: "undo batch",
+        statement: "ADMIN UNDO DDL JOBS $JOB",
+        effect: Effect::Rows("SELECT COUNT(*), SUM(n) FROM undone"),
+    },
+    Kind {
+        job_type: "apply file",
+        statement: "ADMIN APPLY FILE 'V1__fill.sql' FROM \
+                    'CREATE TABLE added (id INT PRIMARY KEY); BATCH LIMIT 100 UPDATE filled SET copy = copy + n;'",
+        effect: Effect::Rows("SELECT COUNT(*), SUM(copy) FROM files.filled"),
+    },
 ];
 
 impl Effect {
@@ -93,11 +119,67 @@ impl Effect {
     }
 }
 
+/// A waiting client. It returns the code of its error, which is 0 after a lost connection.
+type Client = JoinHandle<Result<(), u16>>;
+
+async fn outcome_of(mut client: Conn, sql: String) -> Result<(), u16> {
+    let result: Vec<mysql_async::Row> = client.query(sql).await.map_err(|error| match error {
+        mysql_async::Error::Server(error) => error.code,
+        _ => 0,
+    })?;
+    // ADMIN UNDO reports a failure in its row, and as a warning.
+    match result.first().and_then(|row| row.get::<String, _>("RESULT")) {
+        Some(result) if result != "successful" => {
+            let warning = client
+                .query_first::<(String, u16, String), _>("SHOW WARNINGS")
+                .await;
+            Err(warning.ok().flatten().map_or(0, |warning| warning.1))
+        }
+        _ => Ok(()),
+    }
+}
+
+impl Kind {
+    /// Runs `sql`, and waits until the job is held.
+    async fn submit(&self, server: &Server, sql: String, is_async: bool) -> (i64, Option<Client>) {
+        let (conn, mut client) = (&mut server.connect().await, server.connect().await);
+        let before = job::jobs(conn, 1).await.iter().map(|job| job.id).max().unwrap();
+        if self.job_type == "apply file" {
+            run(&mut client, "USE files").await;
+        }
+        let waiting = if self.job_type == "expire rows" {
+            // The server submits this job.
+            run(&mut client, &sql).await;
+            None
+        } else if is_async {
+            run(&mut client, "SET ilmenite_ddl_async = ON").await;
+            assert!(rows(&mut client, &sql).await[0][0].parse::<i64>().unwrap() > before);
+            None
+        } else if ["analyze table", "apply file"].contains(&self.job_type) {
+            // ANALYZE TABLE waits for a job only if the table is large, and ADMIN APPLY FILE never does.
+            run(&mut client, &format!("SET ilmenite_ddl_async = ON; {sql}")).await;
+            None
+        } else {
+            Some(tokio::spawn(outcome_of(client, sql)))
+        };
+        let find = async || {
+            let jobs = job::jobs(&mut server.connect().await, 0).await;
+            jobs.into_iter()
+                .find(|job| job.id > before && job.job_type.starts_with(self.job_type))
+        };
+        wait_until(120, self.statement, async || find().await.is_some()).await;
+        let is_held = |job: &job::Job| {
+            job.row_count > 0 || job.comments.contains("blocked") || job.job_type == "analyze table"
+        };
+        let held = job::wait_for(conn, find().await.unwrap().id, 120, "the work", is_held).await;
+        (held.id, waiting)
+    }
+}
+
 /// One held job of each kind.
 struct Jobs {
     ids: Vec<i64>,
-    /// The waiting clients. Each returns the code of its error, which is 0 after a lost connection.
-    clients: Vec<JoinHandle<Result<(), u16>>>,
+    clients: Vec<Client>,
     holds: Vec<Hold>,
     row_lock: Conn,
     directory: TempDir,
@@ -122,37 +204,26 @@ impl Jobs {
             "CREATE TABLE imported LIKE original",
             "CREATE TABLE indexed (PRIMARY KEY (id)) SELECT * FROM original",
             "CREATE TABLE updated (PRIMARY KEY (id)) SELECT *, 0 AS copy FROM original",
+            // A file delays the expiry of the rows in its database.
+            "CREATE DATABASE files; CREATE TABLE files.filled (PRIMARY KEY (id)) SELECT * FROM updated",
+            "SET GLOBAL tidb_ttl_job_enable = OFF",
+            "CREATE TABLE expired (id INT PRIMARY KEY, at DATE) TTL = at + INTERVAL 1 DAY",
+            "INSERT INTO expired SELECT id, NULL FROM original UNION SELECT id + 1000, '2001-01-01' FROM original",
+            "CREATE TABLE undone (PRIMARY KEY (id)) SELECT * FROM original",
+            "BATCH LIMIT 100 UPDATE undone SET n = 0",
         ] {
             run(conn, &in_directory(sql)).await;
         }
+        let backfill = job::newest(conn).await.id.to_string();
         let holds = Vec::from(HELD_STEPS.map(|step| Hold::at(step, nodes.iter().copied())));
         let mut row_lock = server.connect().await;
-        run(
-            &mut row_lock,
-            "BEGIN; SELECT * FROM updated WHERE id = 550 FOR UPDATE",
-        )
-        .await;
+        run(&mut row_lock, ROW_LOCKS).await;
         let (mut ids, mut clients) = (Vec::new(), Vec::new());
         for kind in &KINDS {
-            let (sql, mut client) = (in_directory(kind.statement), server.connect().await);
-            let before = job::newest(conn).await.id.max(ids.last().copied().unwrap_or(0));
-            if is_async {
-                run(&mut client, "SET ilmenite_ddl_async = ON").await;
-                assert!(rows(&mut client, &sql).await[0][0].parse::<i64>().unwrap() > before);
-            } else {
-                clients.push(tokio::spawn(async move {
-                    client.query_drop(sql).await.map_err(|error| match error {
-                        mysql_async::Error::Server(error) => error.code,
-                        _ => 0,
-                    })
-                }));
-            }
-            let is_queued = async || job::newest(&mut server.connect().await).await.id > before;
-            wait_until(120, kind.statement, is_queued).await;
-            let job = job::newest(conn).await;
-            assert!(job.job_type.starts_with(kind.job_type), "{job:?}");
-            job::wait_for(conn, job.id, 120, "the work", |job| job.row_count > 0).await;
-            ids.push(job.id);
+            let sql = in_directory(kind.statement).replace("$JOB", &backfill);
+            let (id, client) = kind.submit(server, sql, is_async).await;
+            ids.push(id);
+            clients.extend(client);
         }
         Jobs {
             ids,
@@ -185,7 +256,9 @@ impl Jobs {
         let conn = &mut server.connect().await;
         for (kind, id) in KINDS.iter().zip(&self.ids) {
             let ended = job::wait_for(conn, *id, 300, "the end", job::Job::is_over).await;
-            assert_eq!(ended.state, state, "{ended:?}");
+            // These kinds stop where they are, instead of rolling back.
+            let stops = state != "synced" && ["expire rows", "undo batch"].contains(&kind.job_type);
+            assert_eq!(ended.state, if stops { "cancelled" } else { state }, "{ended:?}");
             let exists = kind.effect.exists(conn, self.directory.path()).await;
             assert_eq!(exists, state == "synced", "{}", kind.statement);
         }
