@@ -1,5 +1,7 @@
 //! Lists the source's objects, and creates its databases, tables and views on this server.
 
+mod mariadb_keys;
+
 use std::collections::BTreeMap;
 
 use ilmenite_catalog::SchemaView;
@@ -84,7 +86,11 @@ pub(crate) async fn show_create(source: &mut Conn, what: &str) -> Result<Row> {
 pub(crate) async fn of_table(source: &mut Conn, table: &ObjectName) -> Result<String> {
     // The default database determines how foreign keys are shown.
     execute(source, &format!("USE {}", name(&table.database))).await?;
-    let text = table_text::read(source, table).await?;
+    let mut text = table_text::read(source, table).await?;
+    // MySQL 8 never shows such keys. MySQL 5.7 can, but its check does not report them.
+    if source.server_version() >= (8, 0, 0) {
+        text = mariadb_keys::rewrite(&text);
+    }
     Ok(split_unquoted(&text, '\n')
         .into_iter()
         .map(with_expression_default)

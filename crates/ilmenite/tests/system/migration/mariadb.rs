@@ -6,6 +6,7 @@ use ilmenite_types::Collation;
 use mysql_async::prelude::Queryable;
 
 use super::fixture::{ServerPair, run_all};
+use crate::support::hold::Hold;
 use crate::support::replication::{follow, stop_reason};
 use crate::support::{error, rows, run, value};
 
@@ -174,4 +175,86 @@ async fn row_change_behind_set_statement_is_judged_by_its_table() {
     follow(&mut new, pair.mysql.port()).await;
     let reason = stop_reason(&mut new).await;
     assert!(reason.contains("a statement on shop.t"), "{reason}");
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn keys_that_mysql_refuses_do_not_stop_a_migration() {
+    let pair = start().await;
+    let (mut old, mut new) = (pair.connect_mysql().await, pair.ilmenite.connect().await);
+    run_all(&mut old, &[
+        "DELETE FROM mysql.global_priv WHERE user = '' OR host = @@hostname", "FLUSH PRIVILEGES",
+        "CREATE DATABASE shop", "USE shop",
+        "CREATE TABLE early (id INT PRIMARY KEY, url TEXT UNIQUE, code VARCHAR(9), p POINT, UNIQUE (code(4)), KEY (p))",
+        "CREATE TABLE altered (id INT PRIMARY KEY, body BLOB, p POINT)",
+    ]).await;
+    pair.migrate(&["--follow", "shop"], 0).await;
+    run_all(
+        &mut old,
+        &[
+            "CREATE TABLE late (id INT PRIMARY KEY, j JSON, p POINT NOT NULL, UNIQUE (id, j), KEY (p))",
+            "CREATE TABLE followed (id INT PRIMARY KEY, p POINT NOT NULL, KEY (p))",
+            "ALTER TABLE altered ADD KEY (p)",
+            "ALTER TABLE altered ADD UNIQUE (body)",
+            "INSERT INTO late VALUES (1, '[]', POINT(1, 2))",
+            "INSERT INTO altered VALUES (1, 'b', NULL)",
+        ],
+    )
+    .await;
+    let counts = "SELECT (SELECT COUNT(*) FROM shop.late) + (SELECT COUNT(*) FROM shop.altered)";
+    let is_copied = async || {
+        let found = pair.ilmenite.connect().await.query_first::<u64, _>(counts).await;
+        found.is_ok_and(|rows| rows == Some(2))
+            && pair.command(&["verify"]).output().unwrap().status.success()
+    };
+    crate::support::wait_until(300, "the tables are copied and equal", is_copied).await;
+    let printed = pair.migrate(&["cut-over", "--yes"], 1).await;
+    for named in [
+        "obstacle: shop.altered.body, shop.early.url, shop.late.id: this unique key",
+        "warning: shop.altered.p, shop.early.p, shop.followed.p, shop.late.p: this ordinary key",
+    ] {
+        assert!(
+            printed.contains(named) && !printed.contains("SPATIAL"),
+            "{printed}"
+        );
+    }
+    assert!(
+        value(
+            &mut new,
+            "SELECT SUB_PART FROM information_schema.STATISTICS WHERE INDEX_NAME = 'url'"
+        )
+        .await
+            == "768"
+    );
+
+    // Any other unique key must still have the same prefix.
+    run(
+        &mut old,
+        "SET STATEMENT sql_log_bin = 0 FOR ALTER TABLE early DROP KEY code, ADD UNIQUE (code)",
+    )
+    .await;
+    let printed = pair.migrate(&["verify"], 1).await;
+    assert!(
+        printed.contains("the prefixed columns of the index code"),
+        "{printed}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MariaDB"]
+async fn table_that_is_dropped_during_the_check_does_not_fail_it() {
+    let pair = start().await;
+    let mut old = pair.connect_mysql().await;
+    run_all(
+        &mut old,
+        &["CREATE DATABASE shop", "CREATE TABLE shop.t (id INT PRIMARY KEY)"],
+    )
+    .await;
+    let hold = Hold::at("check-table", [&pair.ilmenite]);
+    let dropping = async {
+        hold.wait_for_nodes(1).await;
+        run(&mut old, "DROP TABLE shop.t").await;
+        drop(hold);
+    };
+    tokio::join!(pair.migrate(&["--check", "shop"], 0), dropping);
 }

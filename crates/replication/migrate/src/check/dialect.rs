@@ -1,4 +1,4 @@
-//! Finds the columns of a MariaDB source whose values are copied exactly, but mean something else in MySQL's dialect.
+//! Finds the columns and keys of a MariaDB source whose values are copied exactly, but mean something else in MySQL's dialect.
 
 use ilmenite_error::Result;
 use ilmenite_types::GeometryType;
@@ -9,6 +9,10 @@ use crate::findings::{Findings, unless_refused};
 use crate::job::{ObjectName, Severity};
 use crate::source_server::{Flavor, cell, query};
 use crate::sql_text::{literal, name};
+
+const SHORTENED_KEY: &str = "this unique key covers only a prefix of its TEXT or BLOB columns here, of 768 characters \
+    in total, so values that differ only after it are duplicates; check that the application writes none";
+const OMITTED_KEY: &str = "this ordinary key on a geometry column does not exist here";
 
 /// Reports each such column as an obstacle, or as a warning if the user has accepted the differences.
 pub(crate) async fn check(
@@ -52,8 +56,14 @@ pub(crate) async fn check(
                 message,
             );
         }
+        for (key, is_unique) in rewritten_keys(source, database, &types).await? {
+            match is_unique {
+                true => differs(findings, key, SHORTENED_KEY),
+                false => findings.add(Severity::Warning, key, OMITTED_KEY),
+            }
+        }
         let sql = format!(
-            "SELECT TABLE_NAME, COLUMN_NAME, COLUMN_KEY FROM information_schema.COLUMNS \
+            "SELECT TABLE_NAME, COLUMN_NAME FROM information_schema.COLUMNS \
              JOIN information_schema.TABLES USING (TABLE_SCHEMA, TABLE_NAME) WHERE TABLE_SCHEMA = {of} \
              AND TABLE_TYPE = 'BASE TABLE' AND DATA_TYPE IN ({types}, 'geometrycollection') ORDER BY 1, 2"
         );
@@ -86,7 +96,12 @@ pub(crate) async fn check(
                                as 4326, their coordinates are swapped here";
                 findings.add(Severity::Warning, &column, message);
             }
-            if !cell(&row, 2).is_empty() {
+            let sql = format!(
+                "SHOW INDEX FROM {} WHERE Index_type = 'SPATIAL' AND Column_name = {}",
+                table.quoted(),
+                literal(&field)
+            );
+            if !query(source, &sql).await?.is_empty() {
                 let message = "queries do not use its SPATIAL index here, because the column has no SRID attribute; add one \
                                with ALTER TABLE when the migration has ended";
                 findings.add(Severity::Warning, &column, message);
@@ -94,4 +109,27 @@ pub(crate) async fn check(
         }
     }
     Ok(())
+}
+
+/// Returns the names of the keys that `definitions::mariadb_keys` rewrites, and whether they are unique.
+async fn rewritten_keys(
+    source: &mut Conn,
+    database: &str,
+    geometry_types: &str,
+) -> Result<Vec<(String, bool)>> {
+    let sql = format!(
+        "SELECT DISTINCT TABLE_NAME, INDEX_NAME, NON_UNIQUE FROM information_schema.STATISTICS \
+         JOIN information_schema.COLUMNS USING (TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME) WHERE TABLE_SCHEMA = {} \
+         AND IF(NON_UNIQUE, INDEX_TYPE = 'BTREE' AND DATA_TYPE IN ({geometry_types}, 'geometrycollection'), \
+         SUB_PART IS NULL AND DATA_TYPE REGEXP 'text|blob') ORDER BY 1, 2",
+        literal(database)
+    );
+    let rows = query(source, &sql).await?;
+    let key = |row| {
+        (
+            format!("{database}.{}.{}", cell(row, 0), cell(row, 1)),
+            cell(row, 2) == "0",
+        )
+    };
+    Ok(rows.iter().map(key).collect())
 }

@@ -7,14 +7,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ilmenite_error::{Result, code};
 use ilmenite_parser::{LexMode, source_tokens};
+use ilmenite_task::hold_point;
 use ilmenite_types::Collation;
 use mysql_async::Conn;
+use tokio_util::sync::CancellationToken;
 
 use crate::collations::{self, DefaultCollations};
 use crate::context::{JobContext, LocalSession};
 use crate::definitions;
 use crate::findings::Findings;
-use crate::job::{ObjectName, Severity, refused};
+use crate::job::{ObjectName, Severity, interrupted, refused};
 use crate::object::{ObjectState, SEQUENCE, TABLE, VIEW};
 use crate::programs::ProgramCopier;
 use crate::source_server::{Flavor, cell, execute, query};
@@ -143,6 +145,9 @@ async fn check_table(
     else {
         return Ok(());
     };
+    hold_point("check-table", &CancellationToken::new())
+        .await
+        .map_err(|error| interrupted(error.message))?;
     let has_key = split_unquoted(&definition, '\n')
         .iter()
         .any(|line| line.trim_start().starts_with("PRIMARY KEY"));

@@ -4,7 +4,7 @@ use ilmenite_catalog::{PartitionKind, SchemaView, TableInfo};
 use ilmenite_error::Result;
 use ilmenite_parser::{
     AlterAction, CharsetOptions, CheckDef, ColumnDef, ColumnPosition, CreateTable, Ddl, ForeignKeyDef,
-    IndexDef, IndexKind, PartitionChange, TableName, TypeName, expression_text, literal_value,
+    IndexDef, IndexKind, IndexPartDef, PartitionChange, TableName, TypeName, expression_text, literal_value,
     parse_expression, split_time_zone, sql, with_time_zone,
 };
 use ilmenite_types::{Datum, TypeCode};
@@ -92,6 +92,18 @@ pub(super) fn is_supported(index: &IndexDef) -> bool {
         .is_none_or(|parser| parser.eq_ignore_ascii_case("ngram"))
 }
 
+/// Returns whether the index is MariaDB's ordinary key on a geometry column. It is left out, because it only finds equal
+/// values, and the same clause would create a SPATIAL index here.
+fn is_geometry_btree(
+    index: &IndexDef,
+    settings: &SourceSettings,
+    is_geometry: impl Fn(&str) -> bool,
+) -> bool {
+    let is_of_geometry =
+        |part: &IndexPartDef| matches!(part, IndexPartDef::Column { name, .. } if is_geometry(name));
+    settings.is_mariadb() && index.kind == IndexKind::Plain && index.parts.iter().any(is_of_geometry)
+}
+
 /// Returns whether the source parses CHECK constraints and ignores them.
 fn ignores_checks(settings: &SourceSettings) -> bool {
     settings.flavor == Flavor::Mysql && settings.version < (8, 0, 16)
@@ -99,7 +111,14 @@ fn ignores_checks(settings: &SourceSettings) -> bool {
 
 fn adapt_create(create: &mut CreateTable, settings: &SourceSettings) {
     engines::adapt_create(create);
-    create.indexes.retain(is_supported);
+    let is_geometry = |name: &str| {
+        let is_named = |column: &&ColumnDef| column.name.eq_ignore_ascii_case(name);
+        let column = create.columns.iter().find(is_named);
+        column.is_some_and(|column| matches!(column.data_type.name, TypeName::Geometry(_)))
+    };
+    create
+        .indexes
+        .retain(|index| is_supported(index) && !is_geometry_btree(index, settings, is_geometry));
     create.checks.retain(|_| !ignores_checks(settings));
     let mut taken: Vec<String> = create
         .checks
@@ -340,7 +359,14 @@ fn is_needed(action: &AlterAction, table: &TableInfo, settings: &SourceSettings)
         name.eq_ignore_ascii_case("PRIMARY") || table.index(name).is_some_and(|index| !index.local)
     };
     match action {
-        AlterAction::AddIndex(index) => is_supported(index),
+        AlterAction::AddIndex(index) => {
+            let is_geometry = |name: &str| {
+                table
+                    .column(name)
+                    .is_some_and(|column| column.field_type.geometry_type().is_some())
+            };
+            is_supported(index) && !is_geometry_btree(index, settings, is_geometry)
+        }
         AlterAction::DropIndex { name, .. }
         | AlterAction::RenameIndex { from: name, .. }
         | AlterAction::IndexVisibility { name, .. } => has_index(name),

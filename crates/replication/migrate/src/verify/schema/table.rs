@@ -3,7 +3,7 @@
 //! Storage options and the AUTO_INCREMENT counter are not properties.
 
 use ilmenite_error::Result;
-use ilmenite_parser::SourceTokenKind;
+use ilmenite_parser::{SourceToken, SourceTokenKind};
 
 use super::properties::{Notation, Properties};
 use super::tokens::{
@@ -86,6 +86,7 @@ pub(super) async fn describe(sides: &mut Sides<'_>, side: Side, table: &ObjectNa
         sql: &sql,
         server: &job.source,
         properties: &mut properties,
+        geometries: Vec::new(),
     };
     for element in list(elements) {
         match element {
@@ -186,6 +187,8 @@ struct ElementReader<'a> {
     /// The source. The clauses that its version parses and ignores are left out on both sides.
     server: &'a SourceServer,
     properties: &'a mut Properties,
+    /// The names of the geometry columns that have been read.
+    geometries: Vec<String>,
 }
 
 impl ElementReader<'_> {
@@ -194,6 +197,13 @@ impl ElementReader<'_> {
         let attribute = |word: &str| until(after(tokens, word), &ATTRIBUTES);
         let flags = ["VIRTUAL", "STORED", "AUTO_INCREMENT", "INVISIBLE"].into_iter();
         let flags: Vec<&str> = flags.filter(|flag| has(tokens, flag)).collect();
+        let spatial_words = ["geom", "point", "linestring", "polygon"];
+        if tokens
+            .first()
+            .is_some_and(|kind| spatial_words.iter().any(|word| kind.text.contains(word)))
+        {
+            self.geometries.push(name.to_owned());
+        }
         let properties = &mut *self.properties;
         // The list of columns already reports a missing one.
         properties
@@ -273,13 +283,22 @@ impl ElementReader<'_> {
             .first()
             .filter(|name| name.is_name())
             .map_or("PRIMARY", |name| &name.text);
-        let ((parts, options), is_optional) = (group(rest), is_local(name));
-        let has_directions = self.server.version
-            >= if self.server.flavor == Flavor::MariaDb {
-                (10, 8, 0)
-            } else {
-                (8, 0, 0)
-            };
+        let (parts, options) = group(rest);
+        let is_mariadb = self.server.flavor == Flavor::MariaDb;
+        // MariaDB's ordinary key on a geometry column is not migrated.
+        let is_geometry = |part: &SourceToken| self.geometries.contains(&part.text);
+        let is_optional = is_local(name) || (is_mariadb && kind.is_empty() && parts.iter().any(is_geometry));
+        // MariaDB's unique hash key has prefixes only here, so they are a property of their own.
+        let has_own_prefixes = is_mariadb && has(kind, "UNIQUE");
+        if has_own_prefixes && !has(options, "HASH") {
+            let prefixes = Vec::from_iter(list(parts).into_iter().map(|part| normal(until(part, &["DESC"]))));
+            let property = self.properties.add(
+                format!("the prefixed columns of the index {name}"),
+                prefixes.join(", "),
+            );
+            property.is_optional = true;
+        }
+        let has_directions = self.server.version >= if is_mariadb { (10, 8, 0) } else { (8, 0, 0) };
         let mut printed = Vec::new();
         for (number, part) in (1..).zip(list(parts)) {
             let direction = if has_directions && has(part, "DESC") {
@@ -294,6 +313,8 @@ impl ElementReader<'_> {
                 );
                 (property.notation, property.is_optional) = (Notation::Expression, true);
                 printed.push(format!("(...){direction}"));
+            } else if has_own_prefixes {
+                printed.push(normal(&part[..part.len().min(1)]) + direction);
             } else {
                 printed.push(normal(until(part, &["DESC"])) + direction);
             }
