@@ -28,20 +28,31 @@ const POINTS: [(&str, u32); 5] = [
     ("script::revert::before", 26),
     ("script::branches::close", 1),
 ];
-const ACTIONS: [&str; 3] = ["panic", "return(transient)", "return(permanent)"];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn disturbed_file_is_applied_once_or_not_at_all() {
-    let passes = POINTS
+async fn crash_applies_a_file_once() {
+    check_cells("panic").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transient_error_applies_a_file_once() {
+    check_cells("return(transient)").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn permanent_error_applies_a_file_once_or_not_at_all() {
+    check_cells("return(permanent)").await;
+}
+
+async fn check_cells(action: &str) {
+    let cells = POINTS
         .iter()
-        .flat_map(|(point, passes)| (0..*passes).map(move |pass| (point, pass)));
-    let cells =
-        passes.flat_map(|(point, pass)| ACTIONS.map(|action| format!("{point}={pass}*off->1*{action}")));
+        .flat_map(|(point, passes)| (0..*passes).map(move |pass| format!("{point}={pass}*off->1*{action}")));
     let mut cells = Vec::from_iter(cells);
     cells.shuffle(&mut StdRng::seed_from_u64(seed()));
     let mut server = Server::start().await;
     let complete = complete_result(&server, &STATEMENTS).await.unwrap();
-    for cell in cells.into_iter().take(by_tier(5, usize::MAX)) {
+    for cell in cells.into_iter().take(by_tier(2, usize::MAX)) {
         create(&mut server.connect().await, "shop").await;
         let original = contents(&mut connect(&server).await).await;
         restart(&mut server, std::slice::from_ref(&cell)).await;

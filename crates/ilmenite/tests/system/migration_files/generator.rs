@@ -73,9 +73,12 @@ pub(super) async fn restart(server: &mut Server, failpoints: &[String]) {
     server.restart().await;
 }
 
+/// The number of files that one server checks in one part of the long tier.
+const PART_FILES: u64 = 63;
+
 async fn check_files(first_seed: u64) {
     let (mut server, mut crashes, mut complete) = (Server::start().await, 0, 0);
-    let count = by_tier(6, 250);
+    let count = by_tier(6, PART_FILES);
     for seed in first_seed..first_seed + count {
         let mut rng = StdRng::seed_from_u64(seed);
         let statements = random_file(&mut rng);
@@ -129,7 +132,30 @@ async fn check_files(first_seed: u64) {
     assert!(complete > 0 && crashes > 0);
 }
 
+async fn check_part(part: u64) {
+    let first = seed() + part * PART_FILES;
+    tokio::join!(check_files(first), check_files(first.wrapping_add(1 << 32)));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn random_files_end_complete_or_unapplied() {
-    tokio::join!(check_files(seed()), check_files(seed().wrapping_add(1 << 32)));
+    check_part(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: each part fills a slice"]
+async fn long_tier_random_files_part_2() {
+    check_part(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: each part fills a slice"]
+async fn long_tier_random_files_part_3() {
+    check_part(2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: each part fills a slice"]
+async fn long_tier_random_files_part_4() {
+    check_part(3).await;
 }
