@@ -52,7 +52,8 @@ pub(super) fn controls(job: Row<'_>, has_super: bool, viewer: &SessionUser) -> H
                     button.bad name="act" value="cancel" { "Cancel job " (id) }
                 })))
             }
-            @if has_super && job.get("PHASE").is_some() {
+            // The speed of a backup, a restore or an export is an option of its statement.
+            @if has_super && job.get("PHASE").is_some() && job.get("TABLE_NAME").is_some_and(|table| !table.is_empty()) {
                 (widgets::confirmed("speed", "Speed", "Takes effect within a second. An empty field keeps its current setting.", form(html! {
                     label for="threads" { "Threads per node" }
                     input id="threads" name="threads" inputmode="numeric" pattern="[0-9]*" autocomplete="off";
