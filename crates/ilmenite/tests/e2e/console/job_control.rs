@@ -117,8 +117,10 @@ async fn waiting_client_receives_build_progress_reports() {
         "SELECT STATE FROM information_schema.processlist WHERE INFO LIKE 'ALTER%'",
     )
     .await;
+    // The number of rows follows as soon as the build has read some.
+    let progress = state.split(", ").next().unwrap();
     assert!(
-        phases.iter().any(|phase| state.contains(phase)) && state.ends_with('%'),
+        phases.iter().any(|phase| progress.contains(phase)) && progress.ends_with('%'),
         "{state}"
     );
     let id = job::newest(&mut conn).await.id;
