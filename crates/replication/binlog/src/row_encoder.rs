@@ -70,6 +70,7 @@ impl RowEncoder {
             table: table.into(),
             columns: columns.iter().map(located).collect::<Result<_>>()?,
             primary_key: primary_key.to_vec(),
+            is_from_mariadb: false,
         };
         let encoders = columns
             .iter()

@@ -44,6 +44,7 @@ pub struct TableMap {
     /// The index of each key column, with its prefix length in characters or 0. It is empty if the table has
     /// no primary key, or if the source does not log it.
     pub primary_key: Vec<(usize, u32)>,
+    pub is_from_mariadb: bool,
 }
 
 /// A column of a table map. The source's `binlog_row_metadata` determines which optional fields are present.
@@ -94,6 +95,7 @@ impl TableMap {
             table,
             columns,
             primary_key: Vec::new(),
+            is_from_mariadb: dialect == Dialect::Mariadb,
         };
         while !input.is_empty() {
             let code = input.u8()?;

@@ -48,7 +48,7 @@ pub(crate) async fn discard_copy(run: &Run) -> Result<()> {
     run.context.channel.release().await?;
     let ddl = &run.context.services.ddl;
     let mut skipped = ddl.skipped_objects().await?;
-    skipped.retain(|object| run.context.request.databases.contains(&object.database));
+    skipped.retain(|object| run.context.request.includes(&object.database));
     ddl.change_skipped(&skipped, &[]).await?;
     run.write(|job| job.copy_end = None, &[], &objects).await
 }

@@ -29,6 +29,14 @@ pub(crate) struct MigrationRequest {
     pub threads: u32,
 }
 
+impl MigrationRequest {
+    /// Returns whether the job migrates the database. As everywhere on this server, the name's case does not count.
+    pub(crate) fn includes(&self, database: &str) -> bool {
+        let database = database.to_lowercase();
+        self.databases.iter().any(|name| name.to_lowercase() == database)
+    }
+}
+
 /// The account that created a job. The job's statements on this server run with its privileges.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Submitter {

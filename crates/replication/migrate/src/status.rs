@@ -38,7 +38,10 @@ async fn all_objects(services: &NodeServices, job: &MigrationJob) -> Result<Vec<
     }
     for skipped in skipped_objects(services).await? {
         let name = ObjectName::new(&skipped.database, skipped.name);
-        if skipped.kind == SKIPPED_TABLE && objects.iter().all(|known| known.name != name) {
+        if skipped.kind == SKIPPED_TABLE
+            && job.request.includes(&skipped.database)
+            && objects.iter().all(|known| known.name != name)
+        {
             let mut table = MigrationObject::new(name, TABLE);
             table.fail(&skipped.reason);
             objects.push(table);

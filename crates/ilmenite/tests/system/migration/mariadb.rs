@@ -240,6 +240,85 @@ async fn keys_that_mysql_refuses_do_not_stop_a_migration() {
     );
 }
 
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn rows_with_hidden_hash_columns_are_followed_and_need_a_primary_key_to_return() {
+    let pair = start().await;
+    let (mut old, mut new) = (pair.connect_mysql().await, pair.ilmenite.connect().await);
+    run_all(
+        &mut old,
+        &[
+            "DELETE FROM mysql.global_priv WHERE user = '' OR host = @@hostname",
+            "FLUSH PRIVILEGES",
+            "CREATE DATABASE shop",
+            "USE shop",
+            "CREATE TABLE t (id INT PRIMARY KEY, url TEXT UNIQUE, n INT, UNIQUE (n) USING HASH)",
+            "CREATE TABLE keyless (url TEXT NOT NULL UNIQUE, n INT)",
+        ],
+    )
+    .await;
+    pair.migrate(&["--follow", "shop"], 0).await;
+    run_all(
+        &mut old,
+        &[
+            "INSERT INTO t VALUES (1, 'a', 1), (2, NULL, NULL), (3, 'c', 3)",
+            "INSERT INTO keyless VALUES ('a', 1)",
+            "UPDATE t SET url = 'b' WHERE id = 2",
+            "DELETE FROM t WHERE id = 3",
+            "UPDATE keyless SET n = 2",
+        ],
+    )
+    .await;
+    pair.migrate(&["verify"], 0).await;
+    assert_eq!(
+        value(&mut new, "SELECT GROUP_CONCAT(url ORDER BY id) FROM shop.t").await,
+        "a,b"
+    );
+    let printed = pair
+        .migrate(&["cut-over", "--yes", "--accept-differences"], 1)
+        .await;
+    assert!(
+        printed.contains("obstacle: shop.keyless: the old server could not follow"),
+        "{printed}"
+    );
+
+    // A column of another type is not a hash.
+    run(
+        &mut old,
+        "SET STATEMENT sql_log_bin = 0 FOR ALTER TABLE keyless DROP KEY url, ADD more INT",
+    )
+    .await;
+    run(&mut old, "UPDATE keyless SET more = 1").await;
+    let reason = stop_reason(&mut new).await;
+    assert!(
+        reason.contains("the source logs 3 columns, but the table has 2"),
+        "{reason}"
+    );
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
+async fn skipped_index_of_an_earlier_migration_is_no_obstacle() {
+    let pair = start().await;
+    let mut old = pair.connect_mysql().await;
+    run_all(&mut old, &[
+        "DELETE FROM mysql.global_priv WHERE user = '' OR host = @@hostname", "FLUSH PRIVILEGES",
+        "CREATE DATABASE first", "CREATE TABLE first.t (id INT PRIMARY KEY, body TEXT UNIQUE)",
+        "INSERT INTO first.t VALUES (1, CONCAT(REPEAT('x', 800), 'a')), (2, CONCAT(REPEAT('x', 800), 'b'))",
+        "CREATE DATABASE second", "CREATE TABLE second.t (id INT PRIMARY KEY)",
+    ]).await;
+    pair.migrate(&["--follow", "first"], 1).await;
+    let printed = pair
+        .migrate(&["cut-over", "--yes", "--accept-differences"], 1)
+        .await;
+    assert!(printed.contains("first.t.body: index was skipped"), "{printed}");
+    pair.migrate(&["cancel"], 0).await;
+    pair.migrate(&["--follow", "second"], 0).await;
+    let trusted = "--trust-accounts=root@127.0.0.1,root@::1,root@localhost";
+    pair.migrate(&["cut-over", "--yes", "--no-reverse", trusted], 0)
+        .await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs MariaDB"]
 async fn table_that_is_dropped_during_the_check_does_not_fail_it() {

@@ -10,8 +10,9 @@ use crate::job::{ObjectName, Severity};
 use crate::source_server::{Flavor, cell, query};
 use crate::sql_text::{literal, name};
 
-const SHORTENED_KEY: &str = "this unique key covers only a prefix of its TEXT or BLOB columns here, of 768 characters \
-    in total, so values that differ only after it are duplicates; check that the application writes none";
+const SHORTENED_KEY: &str = "this unique key covers only a prefix of each TEXT or BLOB column here, of 768 characters \
+    divided by the number of the key's columns, so values that differ only after it are duplicates; check that the \
+    application writes none";
 const OMITTED_KEY: &str = "this ordinary key on a geometry column does not exist here";
 
 /// Reports each such column as an obstacle, or as a warning if the user has accepted the differences.
@@ -111,6 +112,36 @@ pub(crate) async fn check(
     Ok(())
 }
 
+/// Reports the tables in which MariaDB would look for a changed row by a hash key. That needs the key's hidden column,
+/// which this server does not log.
+pub(crate) async fn check_reverse(
+    job: &JobContext,
+    source: &mut Conn,
+    findings: &mut Findings,
+) -> Result<()> {
+    if job.source.flavor != Flavor::MariaDb {
+        return Ok(());
+    }
+    for database in &job.request.databases {
+        let sql = format!(
+            "SELECT TABLE_NAME FROM information_schema.STATISTICS JOIN information_schema.TABLES \
+             USING (TABLE_SCHEMA, TABLE_NAME) WHERE TABLE_SCHEMA = {} AND ENGINE <> 'MEMORY' GROUP BY 1 \
+             HAVING MAX(INDEX_TYPE = 'HASH') AND NOT MAX(INDEX_NAME = 'PRIMARY') ORDER BY 1",
+            literal(database)
+        );
+        for row in query(source, &sql).await? {
+            let message = "the old server could not follow changes of this table, which has a unique hash key and no \
+                           primary key; add a primary key on the source, or use --no-reverse";
+            findings.add(
+                Severity::Obstacle,
+                format!("{database}.{}", cell(&row, 0)),
+                message,
+            );
+        }
+    }
+    Ok(())
+}
+
 /// Returns the names of the keys that `definitions::mariadb_keys` rewrites, and whether they are unique.
 async fn rewritten_keys(
     source: &mut Conn,
@@ -121,7 +152,7 @@ async fn rewritten_keys(
         "SELECT DISTINCT TABLE_NAME, INDEX_NAME, NON_UNIQUE FROM information_schema.STATISTICS \
          JOIN information_schema.COLUMNS USING (TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME) WHERE TABLE_SCHEMA = {} \
          AND IF(NON_UNIQUE, INDEX_TYPE = 'BTREE' AND DATA_TYPE IN ({geometry_types}, 'geometrycollection'), \
-         SUB_PART IS NULL AND DATA_TYPE REGEXP 'text|blob') ORDER BY 1, 2",
+         SUB_PART IS NULL AND DATA_TYPE REGEXP '^(medium|long)?(text|blob)') ORDER BY 1, 2",
         literal(database)
     );
     let rows = query(source, &sql).await?;

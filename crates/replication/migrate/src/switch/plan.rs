@@ -235,6 +235,7 @@ async fn check_servers(
     }
     if has_reverse {
         check_reverse(context, old, findings).await?;
+        check::dialect::check_reverse(context, &mut old.conn, findings).await?;
     }
     Ok(())
 }
@@ -359,6 +360,7 @@ async fn check_replica(context: &JobContext, findings: &mut Findings) -> Result<
         let severity = match skipped.kind.as_str() {
             "ACCOUNT" if context.request.accounts => continue,
             "INDEX" if has_index() => continue,
+            "INDEX" | SKIPPED_TABLE if !context.request.includes(&skipped.database) => continue,
             "INDEX" | SKIPPED_TABLE => Severity::Obstacle,
             // The check and `check_objects` look for these kinds on the source itself.
             "TRIGGER" | "PROCEDURE" | "FUNCTION" | "EVENT" | "VIEW" | "SEQUENCE" => continue,

@@ -1,7 +1,7 @@
 //! Checks a table map against the replica's own definition of the table. Rows are decoded by position with
 //! the replica's types, because most sources log no column names.
 
-use ilmenite_binlog::{MapColumn, RowDecoder, TableMap};
+use ilmenite_binlog::{ColumnType, MapColumn, RowDecoder, TableMap};
 use ilmenite_catalog::ColumnInfo;
 use ilmenite_error::{Error, Result};
 use ilmenite_types::FieldType;
@@ -17,7 +17,7 @@ pub(super) fn row_decoder(table: &TargetTable, map: &TableMap) -> Result<RowDeco
     let mismatch = |detail: String| Error::replica_table_mismatch(table.name(), detail);
     let columns: Vec<&ColumnInfo> = table.info().public_columns().collect();
     let extra = map.columns.get(columns.len()..);
-    if !extra.is_some_and(|extra| are_hidden(table, extra)) {
+    if !extra.is_some_and(|extra| are_hidden(table, map, extra)) {
         return Err(mismatch(format!(
             "the source logs {} columns, but the table has {}",
             map.columns.len(),
@@ -43,14 +43,21 @@ pub(super) fn row_decoder(table: &TargetTable, map: &TableMap) -> Result<RowDeco
 }
 
 /// Returns whether the columns that the source logs in addition to the table's hold only index keys.
-fn are_hidden(table: &TargetTable, extra: &[MapColumn]) -> bool {
+fn are_hidden(table: &TargetTable, map: &TableMap, extra: &[MapColumn]) -> bool {
     let info = table.info();
     let source_indexes = info.indexes.iter().filter(|index| !index.local);
-    let parts = source_indexes.flat_map(|index| &index.columns);
-    let expressions = parts.filter(|part| info.columns[part.offset].generated.hidden);
-    let may_be_expressions = extra.len() <= expressions.count();
+    let may_be_keys = if map.is_from_mariadb {
+        // Any unique key can be a hash key there, which has a BIGINT column.
+        let hash_keys = source_indexes.filter(|index| index.unique && !index.primary);
+        let is_hash = |column: &MapColumn| column.column_type == ColumnType::Integer { bytes: 8 };
+        extra.len() <= hash_keys.count() && extra.iter().all(is_hash)
+    } else {
+        let parts = source_indexes.flat_map(|index| &index.columns);
+        let expressions = parts.filter(|part| info.columns[part.offset].generated.hidden);
+        extra.len() <= expressions.count()
+    };
     extra.iter().all(|column| match &column.name {
         Some(name) => HIDDEN_PREFIXES.iter().any(|prefix| name.starts_with(prefix)),
-        None => may_be_expressions,
+        None => may_be_keys,
     })
 }
