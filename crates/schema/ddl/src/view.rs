@@ -318,14 +318,13 @@ impl Ddl {
         let now = self.worker.store.timestamp().await?;
         let (of_script, position) = self.script_progress(job, now).await?.unzip();
         let progress = self.progress_of(job, &tasks, now).await?.or(of_script);
-        let retry = job.retry.clone().or_else(|| {
-            let active = tasks.iter().filter(|t| !t.task.state.is_final());
-            active.filter_map(|t| t.retry.clone()).max_by_key(|r| r.attempts)
-        });
+        let retry = job.retry.clone().or_else(|| longest_retry(&tasks));
         let mut comments = comments(job, progress.as_ref(), retry.as_ref(), blockers, &wait, now);
         script::describe_script(job, position, &mut comments);
         let missing_node = tasks.iter().find_map(TaskStatus::missing_node);
         comments.note(missing_node.clone());
+        let lacks_slot = tasks.iter().any(TaskStatus::waits_for_slot);
+        comments.note(lacks_slot.then(|| "waits for a free task slot".to_owned()));
         let (undo_comment, undo_action) = self.undo_state(job, now).await?;
         // A file is undone as a whole.
         let available_action = undo_action
@@ -518,6 +517,12 @@ fn subjob_rows(job: &Job, parent: &JobRow) -> Vec<JobRow> {
         ..parent.clone()
     });
     rows.collect()
+}
+
+/// Returns the retry with the most attempts among the unfinished tasks.
+fn longest_retry(tasks: &[TaskStatus]) -> Option<RetryStatus> {
+    let active = tasks.iter().filter(|t| !t.task.state.is_final());
+    active.filter_map(|t| t.retry.clone()).max_by_key(|r| r.attempts)
 }
 
 fn time_left(millis: u64) -> String {

@@ -65,6 +65,15 @@ impl TaskStatus {
         })
     }
 
+    /// Returns whether the task has subtasks that a node could run, but none of them runs.
+    pub fn waits_for_slot(&self) -> bool {
+        self.task.is_claimable()
+            && !self.waits_for_node
+            && self.retry.is_none()
+            && self.steps.iter().any(|step| step.succeeded < step.subtasks)
+            && self.steps.iter().all(|step| step.running == 0)
+    }
+
     /// Returns the share of the subtasks that is complete, from 0 to 1.
     pub fn fraction(&self) -> f64 {
         if self.task.state == TaskState::Succeed {

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::task_keys;
+use crate::cluster::{task_keys, until};
 
 type Run = dyn Fn(&SubtaskContext) -> Result<Value, TaskError> + Send + Sync;
 
@@ -458,6 +458,17 @@ async fn many_tasks_share_few_slots_and_each_can_be_cancelled() {
     for n in 0..30 {
         ids.push(world.submit(&format!("task {n}"), json!([2, 0])).await);
     }
+    let waiting = async || {
+        let mut count = 0;
+        for id in &ids {
+            count += usize::from(world.tasks.get(*id).await.unwrap().unwrap().waits_for_slot());
+        }
+        count
+    };
+    until("most tasks wait, but not all", async || {
+        (20..30).contains(&waiting().await)
+    })
+    .await;
     for id in ids.iter().rev() {
         world
             .tasks
