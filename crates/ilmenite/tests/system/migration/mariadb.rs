@@ -252,7 +252,7 @@ async fn rows_with_hidden_hash_columns_are_followed_and_need_a_primary_key_to_re
             "FLUSH PRIVILEGES",
             "CREATE DATABASE shop",
             "USE shop",
-            "CREATE TABLE t (id INT PRIMARY KEY, url TEXT UNIQUE, n INT, UNIQUE (n) USING HASH)",
+            "CREATE TABLE t (id INT PRIMARY KEY, url TEXT UNIQUE, n INT, UNIQUE (n))",
             "CREATE TABLE keyless (url TEXT NOT NULL UNIQUE, n INT)",
         ],
     )
@@ -282,16 +282,16 @@ async fn rows_with_hidden_hash_columns_are_followed_and_need_a_primary_key_to_re
         "{printed}"
     );
 
-    // A column of another type is not a hash.
+    // The ordinary unique key does not account for a further column.
     run(
         &mut old,
-        "SET STATEMENT sql_log_bin = 0 FOR ALTER TABLE keyless DROP KEY url, ADD more INT",
+        "SET STATEMENT sql_log_bin = 0 FOR ALTER TABLE t ADD more BIGINT",
     )
     .await;
-    run(&mut old, "UPDATE keyless SET more = 1").await;
+    run(&mut old, "UPDATE t SET more = 1").await;
     let reason = stop_reason(&mut new).await;
     assert!(
-        reason.contains("the source logs 3 columns, but the table has 2"),
+        reason.contains("the source logs 5 columns, but the table has 3 (a unique key with USING HASH needs"),
         "{reason}"
     );
 }

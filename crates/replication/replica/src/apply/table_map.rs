@@ -2,7 +2,7 @@
 //! the replica's types, because most sources log no column names.
 
 use ilmenite_binlog::{ColumnType, MapColumn, RowDecoder, TableMap};
-use ilmenite_catalog::ColumnInfo;
+use ilmenite_catalog::{ColumnInfo, IndexColumn};
 use ilmenite_error::{Error, Result};
 use ilmenite_types::FieldType;
 
@@ -18,8 +18,13 @@ pub(super) fn row_decoder(table: &TargetTable, map: &TableMap) -> Result<RowDeco
     let columns: Vec<&ColumnInfo> = table.info().public_columns().collect();
     let extra = map.columns.get(columns.len()..);
     if !extra.is_some_and(|extra| are_hidden(table, map, extra)) {
+        let is_unnamed = extra.is_some_and(|extra| extra.iter().any(|column| column.name.is_none()));
+        let remedy = match map.is_from_mariadb && is_unnamed {
+            true => " (a unique key with USING HASH needs binlog_row_metadata = FULL on the source)",
+            false => "",
+        };
         return Err(mismatch(format!(
-            "the source logs {} columns, but the table has {}",
+            "the source logs {} columns, but the table has {}{remedy}",
             map.columns.len(),
             columns.len()
         )));
@@ -47,8 +52,10 @@ fn are_hidden(table: &TargetTable, map: &TableMap, extra: &[MapColumn]) -> bool 
     let info = table.info();
     let source_indexes = info.indexes.iter().filter(|index| !index.local);
     let may_be_keys = if map.is_from_mariadb {
-        // Any unique key can be a hash key there, which has a BIGINT column.
-        let hash_keys = source_indexes.filter(|index| index.unique && !index.primary);
+        // A migration gives prefixes to a unique key on whole TEXT or BLOB columns, for which MariaDB logs a BIGINT hash.
+        let is_long = |part: &IndexColumn| info.columns[part.offset].field_type.is_blob();
+        let hash_keys = source_indexes
+            .filter(|index| index.unique && !index.primary && index.columns.iter().any(is_long));
         let is_hash = |column: &MapColumn| column.column_type == ColumnType::Integer { bytes: 8 };
         extra.len() <= hash_keys.count() && extra.iter().all(is_hash)
     } else {
