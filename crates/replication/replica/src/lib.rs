@@ -62,3 +62,9 @@ use state::ApplyMode;
 pub use state::{CatchUp, ChannelConfig, ChannelError, TableStart, stop_after_restore};
 pub use statement::Statement as SourceStatement;
 pub use status::{ReceiverState, Status, UNKNOWN_LAG};
+
+/// Returns the prefix length that a migration gives to each whole TEXT or BLOB column of MariaDB's unique keys. A key
+/// can have 768 characters in any character set.
+pub fn shortened_key_prefix(key_columns: usize) -> usize {
+    768 / key_columns.max(1)
+}

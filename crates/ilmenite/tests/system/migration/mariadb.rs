@@ -252,7 +252,7 @@ async fn rows_with_hidden_hash_columns_are_followed_and_need_a_primary_key_to_re
             "FLUSH PRIVILEGES",
             "CREATE DATABASE shop",
             "USE shop",
-            "CREATE TABLE t (id INT PRIMARY KEY, url TEXT UNIQUE, n INT, UNIQUE (n))",
+            "CREATE TABLE t (id INT PRIMARY KEY, url TEXT UNIQUE, n TEXT, UNIQUE (n(9)))",
             "CREATE TABLE keyless (url TEXT NOT NULL UNIQUE, n INT)",
         ],
     )
@@ -282,7 +282,7 @@ async fn rows_with_hidden_hash_columns_are_followed_and_need_a_primary_key_to_re
         "{printed}"
     );
 
-    // The ordinary unique key does not account for a further column.
+    // The key that has a prefix on the source too does not account for a further column.
     run(
         &mut old,
         "SET STATEMENT sql_log_bin = 0 FOR ALTER TABLE t ADD more BIGINT",

@@ -4,12 +4,11 @@
 //! - An ordinary key on a geometry column is left out. It only finds equal values.
 
 use ilmenite_parser::{LexMode, SourceToken, SourceTokenKind, source_tokens};
+use ilmenite_replica::shortened_key_prefix;
 use ilmenite_types::GeometryType;
 
 use crate::sql_text::split_unquoted;
 
-/// The number of characters that a key can have in any character set.
-const KEY_CHARS: usize = 768;
 const LONG_TYPES: [&str; 6] = ["text", "mediumtext", "longtext", "blob", "mediumblob", "longblob"];
 
 fn tokens_of(line: &str) -> Vec<SourceToken> {
@@ -47,7 +46,7 @@ pub(super) fn rewrite(definition: &str) -> String {
                 continue;
             }
             [unique, _, _, parts @ ..] if unique.is("UNIQUE") => {
-                let prefix = KEY_CHARS / parts.iter().filter(|part| is_quoted(part)).count().max(1);
+                let prefix = shortened_key_prefix(parts.iter().filter(|part| is_quoted(part)).count());
                 for [part, next] in parts.array_windows().rev() {
                     if is_quoted(part) && long.contains(&part.text) && !next.is("(") {
                         line.insert_str(part.range.end, &format!("({prefix})"));

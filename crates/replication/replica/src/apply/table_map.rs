@@ -7,6 +7,7 @@ use ilmenite_error::{Error, Result};
 use ilmenite_types::FieldType;
 
 use super::target::TargetTable;
+use crate::shortened_key_prefix;
 
 /// The name prefixes of the columns that MySQL adds for an expression index, and MariaDB for a long unique
 /// key. Some versions log them after the table's own columns.
@@ -53,9 +54,12 @@ fn are_hidden(table: &TargetTable, map: &TableMap, extra: &[MapColumn]) -> bool 
     let source_indexes = info.indexes.iter().filter(|index| !index.local);
     let may_be_keys = if map.is_from_mariadb {
         // A migration gives prefixes to a unique key on whole TEXT or BLOB columns, for which MariaDB logs a BIGINT hash.
-        let is_long = |part: &IndexColumn| info.columns[part.offset].field_type.is_blob();
-        let hash_keys = source_indexes
-            .filter(|index| index.unique && !index.primary && index.columns.iter().any(is_long));
+        let hash_keys = source_indexes.filter(|index| {
+            let prefix = shortened_key_prefix(index.columns.len()) as i32;
+            let is_shortened =
+                |part: &IndexColumn| part.length == prefix && info.columns[part.offset].field_type.is_blob();
+            index.unique && !index.primary && index.columns.iter().any(is_shortened)
+        });
         let is_hash = |column: &MapColumn| column.column_type == ColumnType::Integer { bytes: 8 };
         extra.len() <= hash_keys.count() && extra.iter().all(is_hash)
     } else {
