@@ -2,7 +2,7 @@
 
 use ilmenite_alter::DdlError;
 
-/// What the driver does after a step that has succeeded.
+/// The driver's next action after a successful step.
 pub enum DriverControl {
     Next,
     /// The job has ended, or waits for a command.

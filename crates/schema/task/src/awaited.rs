@@ -1,7 +1,7 @@
 //! Ties a task to the client that waits for its results, such as that of a row validation.
 //!
 //! A *request row* names the client's node, and is written together with the task. That node removes the task as soon
-//! as the wait ends, for whatever reason. If the node dies, the DDL owner removes the task instead.
+//! as the wait ends for any reason. If the node dies, the DDL owner removes the task instead.
 
 use std::sync::Arc;
 use std::time::Duration;
