@@ -63,11 +63,12 @@ fn no_batch() -> Error {
 }
 
 impl Applier {
-    pub(crate) fn new(engine: Arc<NodeServices>) -> Applier {
+    /// `is_migrated` is whether a migration owns the channel.
+    pub(crate) fn new(engine: Arc<NodeServices>, is_migrated: bool) -> Applier {
         Applier {
             connection_id: engine.next_connection_id(),
             engine,
-            targets: Arc::default(),
+            targets: Arc::new(TargetCache::new(is_migrated)),
             batch: None,
             position: "".into(),
         }

@@ -66,6 +66,8 @@ pub(crate) struct Replay {
     pub term: OwnerTerm,
     /// The stored configuration under which this applier runs.
     pub stored_config: Option<Bytes>,
+    /// Whether a migration owns the channel in that configuration.
+    pub is_migrated: bool,
     pub spool: Arc<Spool>,
     pub activity: watch::Sender<Activity>,
 }
@@ -89,7 +91,7 @@ impl Replay {
     /// Applies transactions until the UNTIL condition holds, or until an error stops the applier.
     pub(crate) async fn run(&self) -> Result<()> {
         let mut attempts = Attempts {
-            applier: Applier::new(self.engine.clone()),
+            applier: Applier::new(self.engine.clone(), self.is_migrated),
             single: 0,
             batched: 0,
             current: None,

@@ -313,6 +313,7 @@ impl Run {
             translator: translator.clone(),
             term: self.term.clone(),
             stored_config: state.stored_config.clone(),
+            is_migrated: state.config.may_detach,
             spool: spool.clone(),
             activity: self.activity.clone(),
         };

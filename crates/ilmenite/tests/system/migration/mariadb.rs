@@ -298,6 +298,30 @@ async fn rows_with_hidden_hash_columns_are_followed_and_need_a_primary_key_to_re
 
 #[tokio::test]
 #[ignore = "needs MariaDB"]
+async fn replica_takes_no_column_of_the_source_for_a_hidden_hash() {
+    let pair = start().await;
+    let (mut old, mut new) = (pair.connect_mysql().await, pair.ilmenite.connect().await);
+    run_all(
+        &mut old,
+        &[
+            "RESET MASTER",
+            "CREATE DATABASE shop",
+            "CREATE TABLE shop.t (id INT PRIMARY KEY, url TEXT, UNIQUE (url(768)))",
+            "SET STATEMENT sql_log_bin = 0 FOR ALTER TABLE shop.t ADD more BIGINT",
+            "INSERT INTO shop.t VALUES (1, 'a', 2)",
+        ],
+    )
+    .await;
+    follow(&mut new, pair.mysql.port()).await;
+    let reason = stop_reason(&mut new).await;
+    assert!(
+        reason.contains("the source logs 3 columns, but the table has 2"),
+        "{reason}"
+    );
+}
+
+#[tokio::test]
+#[ignore = "needs MariaDB"]
 async fn skipped_index_of_an_earlier_migration_is_no_obstacle() {
     let pair = start().await;
     let mut old = pair.connect_mysql().await;

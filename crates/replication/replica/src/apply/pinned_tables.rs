@@ -23,6 +23,8 @@ const LOCK_WAIT: Duration = Duration::from_secs(10);
 /// The compiled tables, which outlive a batch.
 #[derive(Default)]
 pub(super) struct TargetCache {
+    /// See `row_decoder`.
+    is_migrated: bool,
     public: Mutex<AHashMap<TableId, CachedTarget>>,
     /// The private tables of a restore, by their ids in the events. They need no metadata locks.
     private: Mutex<AHashMap<TableId, CachedTarget>>,
@@ -35,19 +37,26 @@ struct CachedTarget {
 }
 
 impl CachedTarget {
-    fn decoder(&mut self, map: &Arc<TableMap>) -> Result<Arc<RowDecoder>> {
+    fn decoder(&mut self, map: &Arc<TableMap>, is_migrated: bool) -> Result<Arc<RowDecoder>> {
         if let Some((known, decoder)) = &self.decoder
             && known == map
         {
             return Ok(decoder.clone());
         }
-        let decoder = Arc::new(row_decoder(&self.table, map)?);
+        let decoder = Arc::new(row_decoder(&self.table, map, is_migrated)?);
         self.decoder = Some((map.clone(), decoder.clone()));
         Ok(decoder)
     }
 }
 
 impl TargetCache {
+    pub(super) fn new(is_migrated: bool) -> Self {
+        TargetCache {
+            is_migrated,
+            ..Self::default()
+        }
+    }
+
     fn table(&self, view: &SchemaView, info: &TableRef) -> Result<Arc<TargetTable>> {
         let mut cache = self.public.lock();
         if let Some(cached) = cache.get(&info.id)
@@ -73,7 +82,7 @@ impl TargetCache {
         let mut cache = self.public.lock();
         let missing = || Error::bug("a followed table left the cache while it was in use");
         let cached = cache.get_mut(&table.info().id).ok_or_else(missing)?;
-        cached.decoder(map)
+        cached.decoder(map, self.is_migrated)
     }
 
     pub(super) fn redirect(&self, source: TableId, table: TargetTable) {
@@ -119,7 +128,7 @@ impl PinnedTables {
         map: &Arc<TableMap>,
     ) -> Result<(Arc<TargetTable>, Arc<RowDecoder>)> {
         if let Some(private) = self.cache.private.lock().get_mut(&(map.table_id as TableId)) {
-            return Ok((private.table.clone(), private.decoder(map)?));
+            return Ok((private.table.clone(), private.decoder(map, false)?));
         }
         let resolve = |view: &SchemaView| match view.table(&map.database, &map.table) {
             Some(table) if table.has_rows() => Ok(table.id),

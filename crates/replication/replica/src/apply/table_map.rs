@@ -13,12 +13,13 @@ use crate::shortened_key_prefix;
 /// key. Some versions log them after the table's own columns.
 const HIDDEN_PREFIXES: [&str; 2] = ["!hidden!", "DB_ROW_HASH_"];
 
-/// Returns the decoder for the rows that follow `map`, or error 1677 if they do not fit the table.
-pub(super) fn row_decoder(table: &TargetTable, map: &TableMap) -> Result<RowDecoder> {
+/// Returns the decoder for the rows that follow `map`, or error 1677 if they do not fit the table. `is_migrated` is
+/// whether a migration has created the table, and will compare its definition with the source's before a cut-over.
+pub(super) fn row_decoder(table: &TargetTable, map: &TableMap, is_migrated: bool) -> Result<RowDecoder> {
     let mismatch = |detail: String| Error::replica_table_mismatch(table.name(), detail);
     let columns: Vec<&ColumnInfo> = table.info().public_columns().collect();
     let extra = map.columns.get(columns.len()..);
-    if !extra.is_some_and(|extra| are_hidden(table, map, extra)) {
+    if !extra.is_some_and(|extra| are_hidden(table, map, extra, is_migrated)) {
         let is_unnamed = extra.is_some_and(|extra| extra.iter().any(|column| column.name.is_none()));
         let remedy = match map.is_from_mariadb && is_unnamed {
             true => " (a unique key with USING HASH needs binlog_row_metadata = FULL on the source)",
@@ -49,11 +50,12 @@ pub(super) fn row_decoder(table: &TargetTable, map: &TableMap) -> Result<RowDeco
 }
 
 /// Returns whether the columns that the source logs in addition to the table's hold only index keys.
-fn are_hidden(table: &TargetTable, map: &TableMap, extra: &[MapColumn]) -> bool {
+fn are_hidden(table: &TargetTable, map: &TableMap, extra: &[MapColumn], is_migrated: bool) -> bool {
     let info = table.info();
     let source_indexes = info.indexes.iter().filter(|index| !index.local);
     let may_be_keys = if map.is_from_mariadb {
         // A migration gives prefixes to a unique key on whole TEXT or BLOB columns, for which MariaDB logs a BIGINT hash.
+        // The source's key can have the same prefix, so only the migration's comparison rules out a lost column.
         let hash_keys = source_indexes.filter(|index| {
             let prefix = shortened_key_prefix(index.columns.len()) as i32;
             let is_shortened =
@@ -61,7 +63,7 @@ fn are_hidden(table: &TargetTable, map: &TableMap, extra: &[MapColumn]) -> bool 
             index.unique && !index.primary && index.columns.iter().any(is_shortened)
         });
         let is_hash = |column: &MapColumn| column.column_type == ColumnType::Integer { bytes: 8 };
-        extra.len() <= hash_keys.count() && extra.iter().all(is_hash)
+        extra.len() <= hash_keys.count() && extra.iter().all(is_hash) && is_migrated
     } else {
         let parts = source_indexes.flat_map(|index| &index.columns);
         let expressions = parts.filter(|part| info.columns[part.offset].generated.hidden);

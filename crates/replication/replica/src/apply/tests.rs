@@ -185,7 +185,7 @@ async fn open_node(dir: &std::path::Path) -> Arc<NodeServices> {
 async fn hidden_index_columns_of_the_source_are_skipped_and_other_extra_columns_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open_node(dir.path()).await;
-    let mut applier = Applier::new(engine.clone());
+    let mut applier = Applier::new(engine.clone(), false);
     let table = create_table(&engine, "t", true).await;
     for (id, extra) in [(1, "!hidden!by_sum!0!0"), (2, "DB_ROW_HASH_1")] {
         let changes = [[None, Some([id, 0])], [Some([id, 0]), Some([id, id])]];
@@ -207,7 +207,7 @@ async fn hidden_index_columns_of_the_source_are_skipped_and_other_extra_columns_
 async fn idempotent_replay_over_a_fuzzy_copy_reaches_the_state_that_strict_mode_continues() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open_node(dir.path()).await;
-    let mut applier = Applier::new(engine.clone());
+    let mut applier = Applier::new(engine.clone(), false);
     let mut rng = StdRng::seed_from_u64(58);
     for (name, clustered) in [("clustered", true), ("nonclustered", false)] {
         let table = create_table(&engine, name, clustered).await;

@@ -44,7 +44,7 @@ impl<'a> EventBatches<'a> {
         limiter.set_rate(options.bytes_per_second);
         EventBatches {
             engine,
-            applier: Applier::new(engine.clone()),
+            applier: Applier::new(engine.clone(), false),
             parser: EventParser::new(true),
             map: None,
             events: Vec::new(),
