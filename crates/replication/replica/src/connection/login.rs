@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes};
 use ilmenite_error::{Error, Result};
 use mysql_common::constants::CapabilityFlags;
+use mysql_common::proto::codec::PacketCodec;
 use mysql_common::scramble::{scramble_native, scramble_sha256};
 use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
@@ -90,7 +91,7 @@ pub(super) async fn log_in(options: &SourceOptions, password: &[u8], timeout: Du
     };
     let socket =
         socket.map_err(|e| transient(CANNOT_CONNECT, format!("cannot connect to the source: {e}")))?;
-    let mut packets = Packets::new(Box::new(socket), 0, timeout);
+    let mut packets = Packets::new(Box::new(socket), PacketCodec::default(), timeout);
     let (challenge, offers_tls) = Challenge::of_greeting(packets.read().await?)?;
     if mode >= TlsMode::Required && !offers_tls {
         return Err(transient(
@@ -113,8 +114,8 @@ pub(super) async fn log_in(options: &SourceOptions, password: &[u8], timeout: Du
     response.put_bytes(0, 23);
     if uses_tls {
         packets.write(&response).await?;
-        let (socket, sequence) = packets.into_socket();
-        packets = Packets::new(tls::secure(socket, options, timeout).await?, sequence, timeout);
+        let (socket, codec) = packets.into_socket();
+        packets = Packets::new(tls::secure(socket, options, timeout).await?, codec, timeout);
     }
     let scrambled = challenge.response(password)?;
     response.put_slice(options.user.as_bytes());

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use ilmenite_error::{Error, Result};
+use mysql_common::proto::codec::PacketCodec;
+use mysql_common::proto::codec::error::PacketCodecError;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::errors::{CONNECTION_LOST, SOURCE_LOG_UNAVAILABLE, invalid_event, permanent, transient};
@@ -14,8 +16,6 @@ pub(super) const EOF: u8 = 0xfe;
 const ERROR: u8 = 0xff;
 
 const HEADER_BYTES: usize = 4;
-/// The length of a packet whose message continues in the next packet.
-const FULL_PACKET_BYTES: usize = 0xff_ffff;
 /// The longest message: MySQL's limit for an event, with room for its header.
 pub(super) const MAX_MESSAGE_BYTES: usize = (1 << 30) + 1024;
 const READ_BYTES: usize = 128 << 10;
@@ -30,83 +30,61 @@ impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Socket for T {}
 pub(super) struct Packets {
     socket: Box<dyn Socket>,
     received: BytesMut,
-    sequence: u8,
+    /// The decoded part of the next message. Consecutive messages share its allocation.
+    message: BytesMut,
+    codec: PacketCodec,
     /// The longest time without any byte from the source.
     timeout: Duration,
 }
 
 impl Packets {
-    pub(super) fn new(socket: Box<dyn Socket>, sequence: u8, timeout: Duration) -> Packets {
+    /// Continues the sequence of packets that `codec` has seen.
+    pub(super) fn new(socket: Box<dyn Socket>, mut codec: PacketCodec, timeout: Duration) -> Packets {
+        codec.max_allowed_packet = MAX_MESSAGE_BYTES;
         Packets {
             socket,
             received: BytesMut::new(),
-            sequence,
+            message: BytesMut::new(),
+            codec,
             timeout,
         }
     }
 
-    /// Returns the socket and the next sequence number. Buffered bytes are discarded, so that nothing
-    /// received before a TLS handshake is trusted after it.
-    pub(super) fn into_socket(self) -> (Box<dyn Socket>, u8) {
-        (self.socket, self.sequence)
+    /// Discards the buffered bytes, so that nothing received before a TLS handshake is trusted after it.
+    pub(super) fn into_socket(self) -> (Box<dyn Socket>, PacketCodec) {
+        (self.socket, self.codec)
     }
 
     pub(super) fn start_command(&mut self) {
-        self.sequence = 0;
+        self.codec.reset_seq_id();
     }
 
     pub(super) async fn write(&mut self, mut message: &[u8]) -> Result<()> {
-        let mut out = Vec::with_capacity(HEADER_BYTES + message.len());
-        loop {
-            let (packet, rest) = message.split_at(message.len().min(FULL_PACKET_BYTES));
-            out.extend_from_slice(&packet.len().to_le_bytes()[..3]);
-            out.push(self.sequence);
-            out.extend_from_slice(packet);
-            self.sequence = self.sequence.wrapping_add(1);
-            if packet.len() < FULL_PACKET_BYTES {
-                break;
-            }
-            message = rest;
-        }
+        let mut out = BytesMut::new();
+        self.codec.encode(&mut message, &mut out).map_err(framing_error)?;
         within(self.timeout, self.socket.write_all(&out)).await?;
         within(self.timeout, self.socket.flush()).await
     }
 
-    /// Returns the length of the next packet, if its header has been received.
-    fn next_len(&self) -> Option<usize> {
-        let mut header = self.received.get(..HEADER_BYTES)?;
-        Some(header.get_uint_le(3) as usize)
-    }
-
     pub(super) fn has_packet(&self) -> bool {
-        self.next_len()
-            .is_some_and(|len| self.received.len() >= HEADER_BYTES + len)
-    }
-
-    async fn read_packet(&mut self) -> Result<BytesMut> {
-        while !self.has_packet() {
-            self.received.reserve(READ_BYTES);
-            if within(self.timeout, self.socket.read_buf(&mut self.received)).await? == 0 {
-                return Err(transient(CONNECTION_LOST, "the source closed the connection"));
-            }
-        }
-        let len = self.received.get_uint_le(3) as usize;
-        self.sequence = self.received.get_u8().wrapping_add(1);
-        Ok(self.received.split_to(len))
+        let header = self.received.split_at_checked(HEADER_BYTES);
+        header.is_some_and(|(mut header, rest)| rest.len() as u64 >= header.get_uint_le(3))
     }
 
     /// Returns the next message, or the error that the source sent instead.
     pub(super) async fn read(&mut self) -> Result<Bytes> {
-        let mut message = self.read_packet().await?;
-        let mut last_len = message.len();
-        while last_len == FULL_PACKET_BYTES {
-            let packet = self.read_packet().await?;
-            last_len = packet.len();
-            if message.len() + last_len > MAX_MESSAGE_BYTES {
-                return Err(invalid_event("the source sent an event larger than 1 GiB"));
+        while !self
+            .codec
+            .decode(&mut self.received, &mut self.message)
+            .map_err(framing_error)?
+        {
+            self.received.reserve(READ_BYTES);
+            self.message.reserve(READ_BYTES);
+            if within(self.timeout, self.socket.read_buf(&mut self.received)).await? == 0 {
+                return Err(transient(CONNECTION_LOST, "the source closed the connection"));
             }
-            message.extend_from_slice(&packet);
         }
+        let message = self.message.split();
         match &message[..] {
             [ERROR, low, high, b'#', _, _, _, _, _, text @ ..] | [ERROR, low, high, text @ ..] => {
                 let code = u16::from_le_bytes([*low, *high]);
@@ -137,6 +115,13 @@ async fn within<T>(timeout: Duration, work: impl Future<Output = io::Result<T>>)
     Err(transient(CONNECTION_LOST, reason))
 }
 
+fn framing_error(error: PacketCodecError) -> Error {
+    match error {
+        PacketCodecError::PacketTooLarge => invalid_event("the source sent an event larger than 1 GiB"),
+        _ => malformed(),
+    }
+}
+
 pub(super) fn malformed() -> Error {
     transient(CONNECTION_LOST, "the source sent a malformed packet")
 }
@@ -164,9 +149,9 @@ mod tests {
     #[tokio::test]
     async fn messages_span_packets_and_silence_is_an_error() {
         let (near, far) = tokio::io::duplex(64 << 20);
-        let mut writer = Packets::new(Box::new(near), 0, Duration::from_secs(60));
-        let mut reader = Packets::new(Box::new(far), 0, Duration::from_secs(60));
-        for len in [0, FULL_PACKET_BYTES, FULL_PACKET_BYTES + 1] {
+        let mut writer = Packets::new(Box::new(near), PacketCodec::default(), Duration::from_secs(60));
+        let mut reader = Packets::new(Box::new(far), PacketCodec::default(), Duration::from_secs(60));
+        for len in [0, 0xff_ffff, 0x100_0000] {
             let message = vec![7; len];
             writer.write(&message).await.unwrap();
             assert!(reader.read().await.unwrap() == message, "{len}");
