@@ -321,3 +321,32 @@ async fn an_undo_is_offered_once_all_transactions_have_the_change() {
     assert!(comments(s, &job).await.starts_with("undo|"));
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn undo_that_restores_only_values_is_refused_after_a_conversion() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    run_all(
+        s,
+        &[
+            "CREATE TABLE t (d DECIMAL(9,3))",
+            "INSERT INTO t VALUES (1.234)",
+            "ALTER TABLE t MODIFY d DECIMAL(9,1)",
+        ],
+    )
+    .await;
+    let mut job = last_job(s).await;
+    ok(s, "ALTER TABLE t MODIFY d DECIMAL(9,3)").await;
+    for expected in ["1.234", "1.200"] {
+        ok(s, &format!("ADMIN UNDO DDL JOBS {job}")).await;
+        assert_eq!(rows(s, "SELECT d FROM t").await, [expected]);
+        job = last_job(s).await;
+    }
+    ok(s, "ALTER TABLE t MODIFY d VARCHAR(9)").await;
+    let result = rows(s, &format!("ADMIN UNDO DDL JOBS {job}")).await.concat();
+    assert!(result.contains("has been changed since"), "{result}");
+    ok(s, "ALTER TABLE t MODIFY d DECIMAL(9,3)").await;
+    ok(s, &format!("ADMIN UNDO DDL JOBS {job}")).await;
+    assert_eq!(rows(s, "SELECT d FROM t").await, ["1.234"]);
+    node.stop().await;
+}

@@ -36,6 +36,13 @@ impl UndoHistory<'_> {
             let predicted = report["statements"][nth]
                 .get("error")
                 .ok_or("the preview omits a statement")?;
+            // A file can change the two sides of a foreign key one after the other, so the check reports a mismatch as a
+            // finding at the file's end. The statement fails immediately here, because it runs outside a file.
+            let is_mismatch = failure.as_ref().is_some_and(|failure| failure.code == 3780);
+            if predicted.is_null() && is_mismatch && report.to_string().contains("error 3780") {
+                self.count("explain: mismatched foreign keys predicted", 1);
+                return Ok(());
+            }
             if predicted.is_null() != failure.is_none() {
                 return Err(format!(
                     "the preview predicted {predicted}, but the error is {failure:?}"

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::schema::{
     Column, ColumnDefault, Expression, Id, Key, KeyKind, Schema, Table, are_distinct, ensure,
 };
-use super::value::Value;
+use super::value::{DataType, Value};
 use super::writes::{Write, WriteKind};
 
 /// A schema change, described by the definitions before and after it.
@@ -149,6 +149,15 @@ impl Contents {
         if change.emptied.is_some() {
             rows.retain(|key, _| change.before[table].partitioning.partition_of(*key) != change.emptied);
         }
+        let gets_zero_date = |column: &Column| {
+            let is_new = change.undoes.is_none() && change.before[table].column(column.id).is_none();
+            let is_date = matches!(column.data_type, DataType::Date | DataType::Time(..));
+            is_new && is_date && column.not_null && column.default.is_none() && column.generated.is_none()
+        };
+        ensure(
+            rows.is_empty() || !change.after[table].columns.iter().any(gets_zero_date),
+            "zero date",
+        )?;
         for (key, row) in rows {
             row.convert(change, table)?;
             row.complete(&change.after[table], *key, true);

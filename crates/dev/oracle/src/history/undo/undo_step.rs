@@ -95,15 +95,24 @@ impl UndoHistory<'_> {
         };
         let sql = format!("ADMIN UNDO DDL JOBS {id}");
         // An undo after a down migration changes only values. The model does not know whether there were any to
-        // restore, which decides whether that undo has lost its object when the column is dropped.
+        // restore, which decides whether that undo has lost its object when the column is dropped or converted.
         let lacks_column = job.change.table.is_some_and(|at| {
             let is_dropped = |column: &Column| self.schema[at].column(column.id).is_none();
             job.change.after[at].columns.iter().any(is_dropped)
         });
         let changed_only_values = job.change.undoes.is_some() && job.change.before == job.change.after;
-        let plan = match changed_only_values && lacks_column && has(1, "its column no longer exists") {
-            true => Err("nothing left to undo"),
-            false => plan,
+        let is_converted = job.change.table.is_some_and(|at| {
+            let differs = |old: &Column| {
+                self.schema[at]
+                    .column(old.id)
+                    .is_some_and(|now| now.data_type != old.data_type)
+            };
+            job.change.after[at].columns.iter().any(differs)
+        });
+        let plan = match changed_only_values {
+            true if lacks_column && has(1, "its column no longer exists") => Err("nothing left to undo"),
+            true if is_converted && has(1, "has been changed since") => Err("changed since"),
+            _ => plan,
         };
         if [has(0, "undo"), has(1, "can be undone")] != [plan.is_ok(); 2] {
             self.attempt(&sql).await?;

@@ -158,8 +158,13 @@ impl Merge<'_> {
             )?,
             ..versions.now.clone()
         };
-        // The values that an expression has replaced can return only in their own type.
-        let regains_values = !versions.before.is_generated() && versions.after.is_generated();
+        // The values that an expression or a conversion has replaced can return only in their own type.
+        let retained = self
+            .table
+            .kept_column(versions.before.id)
+            .filter(|_| !column.is_generated());
+        let regains_values = (!versions.before.is_generated() && versions.after.is_generated())
+            || retained.is_some_and(|retained| retained.job == self.target.job);
         if regains_values && column.field_type != data_type(versions.before) {
             return Err(self.conflict("type", name));
         }
