@@ -82,6 +82,8 @@ SLICES = [
         "other-sources",
         commands=(
             f'{ORACLE} --migrations 20 --source "$(scripts/mysqld 5.7)"',
+            # This seed copies a MyISAM table that has both a BIT and a JSON column.
+            '"$programs/ilmenite-oracle" --seed 2805717922 --migrations 1 --source "$(scripts/mysqld 5.7)"',
             f'{ORACLE} --migrations 20 --source "$(command -v mariadbd)"',
         ),
     ),

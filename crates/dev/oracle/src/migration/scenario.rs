@@ -285,6 +285,16 @@ impl<'a> Scenario<'a> {
         if self.old.transcript.text().contains("to OFF_PERMISSIVE") {
             root.require("SET GLOBAL gtid_mode = OFF_PERMISSIVE").await?;
         }
+        if self
+            .old
+            .transcript
+            .text()
+            .contains("filters cannot be read in advance")
+        {
+            for sql in source::REMOVE_FILTER {
+                root.attempt(sql).await;
+            }
+        }
         let mut arguments = format!(
             "cut-over --yes --advertise 127.0.0.1:{}",
             self.new.endpoint.port()?

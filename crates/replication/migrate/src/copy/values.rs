@@ -21,6 +21,8 @@ pub(super) enum ValueFormat {
     /// The number. The text does not distinguish the error value from an empty member.
     Enum,
     Set,
+    /// The bytes of a BIT column. MySQL 5.7 changes those of a MyISAM table if it puts the column into a derived table.
+    Bits,
     /// The bytes in the column's character set. The source's conversion would replace unassigned codes.
     Encoded(&'static Charset),
     /// Two fields: the text, and the list of its types.
@@ -45,6 +47,7 @@ impl ValueFormat {
             "double" => ValueFormat::Double,
             "enum" => ValueFormat::Enum,
             "set" => ValueFormat::Set,
+            "bit" if flavor == Flavor::MySql => ValueFormat::Bits,
             "json" => ValueFormat::Json,
             "vector" if flavor == Flavor::TiDb => ValueFormat::VectorText,
             _ => lossy_charset(collation, flavor).map_or(ValueFormat::Plain, ValueFormat::Encoded),
@@ -58,7 +61,7 @@ impl ValueFormat {
             ValueFormat::Omitted => "NULL".to_owned(),
             ValueFormat::Float | ValueFormat::Double => select.value(&format!("{column} * 1e0")),
             ValueFormat::Enum | ValueFormat::Set => select.value(&format!("CAST({column} AS UNSIGNED)")),
-            ValueFormat::Encoded(_) => select.value(&format!("CAST({column} AS BINARY)")),
+            ValueFormat::Encoded(_) | ValueFormat::Bits => select.value(&format!("CAST({column} AS BINARY)")),
             ValueFormat::Json => format!("{}, {}", select.value(column), select.json_types(column)),
         }
     }
@@ -76,7 +79,7 @@ impl ValueFormat {
         };
         let text = || str::from_utf8(&bytes).ok();
         Some(match self {
-            ValueFormat::Plain | ValueFormat::Omitted => Datum::Bytes(bytes.into()),
+            ValueFormat::Plain | ValueFormat::Omitted | ValueFormat::Bits => Datum::Bytes(bytes.into()),
             ValueFormat::Float => Datum::Float(text()?.parse::<f64>().ok()? as f32),
             ValueFormat::Double => Datum::Double(text()?.parse().ok()?),
             ValueFormat::Enum => Datum::Enum(text()?.parse().ok()?),
