@@ -3,7 +3,7 @@
 use ilmenite_error::Error;
 
 use super::cast::cast_type;
-use super::name::{alias, name};
+use super::name::{name, table_alias};
 use super::operand::{introducer, is_string_literal, operand};
 use super::operator::{charset_name, expr};
 use crate::column::data_type;
@@ -73,7 +73,7 @@ pub(super) fn json_table(c: &mut Cursor) -> Parse<JsonTable> {
     c.expect(Symbol::Comma)?;
     let (path, columns) = (text(c)?, columns(c)?);
     c.expect(Symbol::RParen)?;
-    let alias = alias(c)?.ok_or_else(Error::table_function_must_have_alias)?;
+    let alias = table_alias(c)?.ok_or_else(Error::table_function_must_have_alias)?;
     Ok(JsonTable {
         document,
         path,

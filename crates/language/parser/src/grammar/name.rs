@@ -110,6 +110,14 @@ pub(crate) fn alias(c: &mut Cursor) -> Parse<Option<String>> {
     }
 }
 
+/// Parses the optional alias of a table. It cannot be a string, so a stray value cannot turn `DELETE FROM t 'x'` into a
+/// deletion of all rows.
+pub(super) fn table_alias(c: &mut Cursor) -> Parse<Option<String>> {
+    let next = c.peek_at(usize::from(c.peek_word("AS")));
+    c.require(c.is_old() || !matches!(next, Token::String(_)))?;
+    alias(c)
+}
+
 /// Parses the destination of a value in INTO or GET DIAGNOSTICS.
 pub(crate) fn variable_name(c: &mut Cursor) -> Parse<VariableName> {
     match c.peek() {

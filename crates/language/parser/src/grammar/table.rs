@@ -3,7 +3,7 @@
 use ilmenite_error::Error;
 
 use super::json::json_table;
-use super::name::{alias, any_name, column_list, column_ref, name, table_name};
+use super::name::{any_name, column_list, column_ref, name, table_alias, table_name};
 use super::old_syntax;
 use super::operator::expr;
 use super::query::{QueryOwner, continues_query, is_at_query_keyword, query, query_after, subquery};
@@ -193,7 +193,7 @@ fn aliased(c: &mut Cursor, group: TableGroup) -> Parse<TableRef> {
 }
 
 fn derived(c: &mut Cursor, query: Box<Query>, lateral: bool) -> Parse<TableRef> {
-    let (alias, columns) = (alias(c)?, column_list(c)?);
+    let (alias, columns) = (table_alias(c)?, column_list(c)?);
     let alias = alias.ok_or_else(Error::derived_must_have_alias)?;
     old_syntax::after_table_alias(c)?;
     Ok(TableRef::Derived(Box::new(DerivedTable {
@@ -221,7 +221,7 @@ pub(super) fn partitions(c: &mut Cursor) -> Parse<Vec<String>> {
 /// Parses the alias and the index hints of a table.
 fn table_options(c: &mut Cursor, table: &mut NamedTable) -> Parse<()> {
     old_syntax::before_table_alias(c)?;
-    table.alias = alias(c)?;
+    table.alias = table_alias(c)?;
     old_syntax::after_table_alias(c)?;
     let kinds = [IndexHintKind::Use, IndexHintKind::Force, IndexHintKind::Ignore];
     while let Some(kind) = kinds.into_iter().find(|kind| c.word(kind.as_str())) {
