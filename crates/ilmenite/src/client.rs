@@ -36,9 +36,25 @@ pub(crate) async fn switch_over(server: ClientArgs) -> Result<(), String> {
 fn text(e: mysql_async::Error) -> String {
     match e {
         mysql_async::Error::Server(e) => format!("error {}: {}", e.code, e.message),
+        // The TLS library's message describes its own API.
+        mysql_async::Error::Io(mysql_async::IoError::Io(cause))
+            if cause.kind() == std::io::ErrorKind::UnexpectedEof =>
+        {
+            "the server closed the connection".into()
+        }
         // The library would put "Input/output error" before the cause twice.
         mysql_async::Error::Io(mysql_async::IoError::Io(cause)) => cause.to_string(),
         mysql_async::Error::Io(cause) => cause.to_string(),
         other => other.to_string(),
     }
+}
+
+#[cfg(test)]
+#[test]
+fn end_of_an_encrypted_connection_is_reported_without_the_librarys_advice() {
+    let cause = std::io::Error::new(
+        std::io::ErrorKind::UnexpectedEof,
+        "peer closed connection without close_notify",
+    );
+    assert_eq!(text(cause.into()), "the server closed the connection");
 }

@@ -172,6 +172,25 @@ async fn undo_keeps_writes_to_added_and_converted_columns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn undo_of_a_file_does_not_promise_the_values_that_the_file_wrote() {
+    let server = Server::start().await;
+    let conn = &mut server.connect().await;
+    run(
+        conn,
+        "CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t VALUES (1)",
+    )
+    .await;
+    let id = submit(conn, "V1__add.sql", "ALTER TABLE t ADD n INT; UPDATE t SET n = 5").await;
+    assert_eq!(control(conn, "WAIT FOR", id).await, "successful");
+    assert_eq!(control(conn, "UNDO", id).await, "successful");
+    let warnings = rows(conn, "SHOW WARNINGS").await.concat().concat();
+    assert!(
+        warnings.contains("restores it without the file's changes to rows"),
+        "{warnings}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn shifted_unique_column_returns_in_linear_time() {
     let server = Server::start().await;
     let conn = &mut server.connect().await;

@@ -129,7 +129,7 @@ async fn outcome_of(mut client: Conn, sql: String) -> Result<(), u16> {
     })?;
     // ADMIN UNDO reports a failure in its row, and as a warning.
     match result.first().and_then(|row| row.get::<String, _>("RESULT")) {
-        Some(result) if result != "successful" => {
+        Some(result) if !["successful", "queued"].contains(&&*result) => {
             let warning = client
                 .query_first::<(String, u16, String), _>("SHOW WARNINGS")
                 .await;

@@ -57,7 +57,7 @@ pub(crate) fn refusal(result: &ResultSet) -> Option<&str> {
     result
         .first()?
         .get("RESULT")
-        .filter(|result| *result != "successful")
+        .filter(|result| !["successful", "queued"].contains(result))
 }
 
 pub(crate) fn kill(fields: &Fields) -> ValidatedBatch {

@@ -9,10 +9,11 @@ mod undo;
 mod upgrade;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ilmenite_alter::{JobChange, JobId};
 use ilmenite_catalog::{TableInfo, TableRef};
-use ilmenite_ddl::JobRow;
+use ilmenite_ddl::{Job, JobRow, JobState};
 use ilmenite_error::{Error, Result, WarningLevel, code};
 use ilmenite_executor::{ResultSink, Row, StatementOutcome};
 use ilmenite_infoschema::{check_job_control, visible_job_outcome, visible_job_query, visible_jobs};
@@ -27,6 +28,7 @@ use ilmenite_session::rowset::{
 use ilmenite_table::{TableChecksum, check_index_at, check_table_at, checksum_table_at};
 use ilmenite_translate::check_partitions_named;
 use ilmenite_types::Datum;
+use tokio::time::Instant;
 
 use crate::analyze;
 use crate::script_job::{file_statement, forget_file};
@@ -74,9 +76,9 @@ pub(crate) async fn run(
         Admin::WaitForJobs(ids) => wait_for(ctx, ids).await?.send(sink).await,
         Admin::CancelJobs(ids) => job_results(ctx.engine.ddl.cancel(ids).await).send(sink).await,
         Admin::PauseJobs(ids) => job_results(ctx.engine.ddl.pause(ids).await).send(sink).await,
-        Admin::ResumeJobs(ids) => job_results(ctx.engine.ddl.resume(ids).await).send(sink).await,
+        Admin::ResumeJobs(ids) => resume(ctx, ids).await?.send(sink).await,
         Admin::CompleteJobs(ids) => complete(ctx, ids).await?.send(sink).await,
-        Admin::UndoJobs(ids) => job_results(undo::undo_jobs(ctx, ids).await?).send(sink).await,
+        Admin::UndoJobs(ids) => job_outcomes(undo::undo_jobs(ctx, ids).await?).send(sink).await,
         Admin::PurgeJobs(ids) => job_results(purge::purge_jobs(ctx, ids).await?).send(sink).await,
         Admin::ForceJobs(ids) => force(ctx, ids).await.send(sink).await,
         Admin::AlterJob {
@@ -349,11 +351,35 @@ async fn complete(ctx: &SessionContext, ids: &[JobId]) -> Result<RowSet> {
     Ok(job_results(results))
 }
 
+/// Implements ADMIN RESUME DDL JOBS. It lets a pause take effect first, because a script can resume right after it.
+async fn resume(ctx: &SessionContext, ids: &[JobId]) -> Result<RowSet> {
+    const MAX_WAIT: Duration = Duration::from_secs(30);
+    let (ddl, began) = (&ctx.engine.ddl, Instant::now());
+    let is_pausing = |job: &Job| {
+        job.state == JobState::Pausing && ids.iter().any(|id| job.id == *id || job.parent == Some(*id))
+    };
+    while began.elapsed() < MAX_WAIT && ddl.unfinished_jobs().await?.iter().any(is_pausing) {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        ctx.statement.check()?;
+    }
+    Ok(job_results(ddl.resume(ids).await))
+}
+
 fn job_results(results: Vec<(JobId, Result<(), impl Into<Error>>)>) -> RowSet {
+    job_outcomes(
+        results
+            .into_iter()
+            .map(|(id, result)| (id, result.map(|()| "successful"))),
+    )
+}
+
+fn job_outcomes(
+    results: impl IntoIterator<Item = (JobId, Result<&'static str, impl Into<Error>>)>,
+) -> RowSet {
     let mut rows = RowSet::new(vec![text_column("JOB_ID", 64), text_column("RESULT", 128)]);
     for (id, result) in results {
         let text = match result {
-            Ok(()) => "successful".to_string(),
+            Ok(outcome) => outcome.to_string(),
             Err(error) => {
                 let error = error.into();
                 format!("error: [ddl:{}]{}", error.code, error.message)

@@ -132,7 +132,10 @@ pub async fn wait_for_end(ctx: &mut SessionContext, id: JobId, locks: bool) -> R
     }
     ctx.engine.summary.follow_schema(&ctx.engine.catalog.view());
     ctx.txn.note_job_commit();
-    let outcome = outcome?;
+    let outcome = match outcome {
+        Err(DdlError::JobCancelled) if is_killed(ctx) => return Err(ctx.statement.stop_error()),
+        outcome => outcome?,
+    };
     for warning in outcome.warnings {
         let level = match warning.code {
             _ if outcome.has_warnings => WarningLevel::Warning,

@@ -29,6 +29,11 @@ async fn blocked_statements_return_their_job_immediately() {
     ] {
         all(idle, &format!("BEGIN; SELECT * FROM {table}")).await;
         let result = submit(s, statement).await;
+        assert_eq!(
+            result.ends_with("|queued"),
+            statement.contains("UNDO"),
+            "{result}"
+        );
         let job = result.split('|').next().unwrap();
         until(s, job, "BLOCKED_BY IS NOT NULL").await;
         ok(idle, "COMMIT").await;

@@ -50,6 +50,28 @@ async fn pause_and_cancel_do_not_wait_for_a_scan_that_hangs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn resume_succeeds_immediately_after_a_pause() {
+    let (node, gate) = gated_node().await;
+    let ctx = &mut node.session();
+    ok(ctx, "CREATE TABLE t (a INT)").await;
+    ok(ctx, "INSERT INTO t VALUES (1)").await;
+    ok(ctx, "SET ilmenite_ddl_async = ON").await;
+    gate.send_modify(|gate| {
+        (gate.is_shut, gate.has_real_regions, gate.starts) = (true, true, Default::default())
+    });
+    let id = rows(ctx, "ALTER TABLE t ADD CHECK (a > 0)").await.remove(0);
+    gate.subscribe()
+        .wait_for(|gate| !gate.starts.is_empty())
+        .await
+        .unwrap();
+    for command in ["PAUSE", "RESUME", "PAUSE", "RESUME", "CANCEL"] {
+        let result = rows(ctx, &format!("ADMIN {command} DDL JOBS {id}")).await;
+        assert_eq!(result, [format!("{id}|successful")], "{command}");
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn each_pause_keeps_the_entries_that_a_sort_in_memory_has_written() {
     let node = Node::open().await;
     let ctx = &mut node.session();

@@ -48,6 +48,11 @@ impl Step<'_> {
         for what in discarded_by_undo(view, &plan.statement)? {
             let message = match job.undo_seconds {
                 0 => format!("The undo discards {what} permanently, because ilmenite_ddl_undo_hours is 0"),
+                // The file's own writes have been reverted before this step.
+                _ if job.parent.is_some() => format!(
+                    "The undo discards {what}; ADMIN UNDO DDL JOBS {} restores it without the file's changes to rows",
+                    job.id
+                ),
                 _ => format!(
                     "The undo discards {what}; ADMIN UNDO DDL JOBS {} reverts it",
                     job.id

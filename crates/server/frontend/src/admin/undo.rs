@@ -17,10 +17,13 @@ use crate::schema_change::{Previewer, broken_objects, submit, warn_of_breakage};
 /// it may depend on the others. For the same reason, a failure leaves the older jobs alone.
 ///
 /// With `ilmenite_ddl_async`, the last undo is only queued, and each outcome has the id of the undo's own job.
-pub(super) async fn undo_jobs(ctx: &mut SessionContext, ids: &[JobId]) -> Result<Vec<(JobId, Result<()>)>> {
+pub(super) async fn undo_jobs(
+    ctx: &mut SessionContext,
+    ids: &[JobId],
+) -> Result<Vec<(JobId, Result<&'static str>)>> {
     ctx.check_writable()?;
     ctx.txn.commit().await?;
-    let mut results = Vec::from_iter(ids.iter().map(|id| (*id, Ok(()))));
+    let mut results = Vec::from_iter(ids.iter().map(|id| (*id, Ok("successful"))));
     let mut newest_first = Vec::from_iter(&mut results);
     newest_first.sort_by_key(|(id, _)| Reverse(*id));
     let (is_async, oldest) = (runs_async(ctx)?, ids.iter().min().copied());
@@ -34,7 +37,11 @@ pub(super) async fn undo_jobs(ctx: &mut SessionContext, ids: &[JobId]) -> Result
         let before = ctx.engine.catalog.view();
         let waits = !is_async || Some(*id) != oldest;
         let undo = Box::pin(undo_job(ctx, *id, waits)).await;
-        *result = undo.map(|undo| *id = if is_async { undo } else { *id });
+        match undo {
+            Ok(undo) if is_async => (*id, *result) = (undo, Ok(if waits { "successful" } else { "queued" })),
+            Ok(_) => {}
+            Err(error) => *result = Err(error),
+        }
         ctx.statement.check()?;
         if result.is_ok() && waits {
             // A program that was created after the change can depend on it.

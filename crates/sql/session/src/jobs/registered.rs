@@ -1,12 +1,12 @@
 //! Submits the job of a registered kind, such as that of a BACKUP, and waits for it.
 
 use ilmenite_alter::{JobId, JobRequest, JobSettings};
-use ilmenite_error::{Error, Result, code};
+use ilmenite_error::{Error, Result};
 use ilmenite_job::{JobKind, registered_job};
 use ilmenite_store::cluster_version::REGISTERED_JOBS;
 use serde::de::DeserializeOwned;
 
-use super::{is_killed, job_settings, wait_for_end};
+use super::{job_settings, wait_for_end};
 use crate::context::SessionContext;
 
 /// Returns whether a statement can get such a job. Otherwise the session does the job's work itself: in a migration
@@ -38,12 +38,7 @@ pub async fn submit<K: JobKind>(
 
 /// Waits for the job and returns its result. KILL cancels it, while a disconnect or a shutdown ends only the wait.
 pub async fn wait<T: DeserializeOwned>(ctx: &mut SessionContext, id: JobId) -> Result<T> {
-    match wait_for_end(ctx, id, false).await {
-        Err(error) if error.code == code::ddl_job_cancelled && is_killed(ctx) => {
-            return Err(ctx.statement.stop_error());
-        }
-        waited => waited?,
-    }
+    wait_for_end(ctx, id, false).await?;
     let job = ctx.engine.ddl.job_details(id).await?;
     let result = job.and_then(|job| T::deserialize(&job.statement.registered()?.result).ok());
     result.ok_or_else(|| Error::bug(format!("job {id} has succeeded without a result")))
