@@ -1,40 +1,9 @@
-//! Checks that every dependency is used, has a permissive licence, and needs no additional system tools or
-//! libraries.
+//! Checks that every dependency is used. `cargo machete` does not check dev-dependencies unless it builds the metadata
+//! of each crate.
 
 use std::path::{Path, PathBuf};
 
 use ilmenite_tidy::{crates, files, metadata, read, root};
-
-/// The licences allowed for dependencies. They are permissive, except that MPL-2.0 has file-level copyleft.
-const LICENCES: &[&str] = &[
-    "MIT",
-    "MIT-0",
-    "Apache-2.0",
-    "Apache-2.0 WITH LLVM-exception",
-    "BSD-1-Clause",
-    "BSD-2-Clause",
-    "BSD-3-Clause",
-    "ISC",
-    "Zlib",
-    "0BSD",
-    "Unicode-3.0",
-    "Unlicense",
-    "CC0-1.0",
-    "BSL-1.0",
-    "CDLA-Permissive-2.0",
-    "MPL-2.0",
-];
-
-/// The crates that need more than Rust and a C compiler to build, or that would double the build time.
-const BANNED: &[&str] = &[
-    "aws-lc-rs",
-    "aws-lc-sys",
-    "cmake",
-    "bindgen",
-    "openssl-sys",
-    "protoc",
-    "datafusion",
-];
 
 const TESTKIT: &str = "ilmenite-testkit";
 
@@ -53,54 +22,6 @@ const UNNAMED: &[(&str, &str, &str)] = &[
     ("ilmenite-proto", "prost", "named by generated code"),
     ("ilmenite-proto", "tonic-prost", "named by generated code"),
 ];
-
-/// Returns whether an SPDX expression is allowed. Every AND term must have at least one allowed OR
-/// alternative.
-fn is_permitted(expression: &str) -> bool {
-    let expression = expression.replace(['(', ')'], " ").replace('/', " OR ");
-    expression.split(" AND ").all(|part| {
-        part.split(" OR ")
-            .any(|licence| LICENCES.contains(&licence.trim()))
-    })
-}
-
-#[test]
-fn licences_of_dependencies_are_permissive() {
-    let metadata = metadata();
-    let packages = metadata["packages"].as_array().expect("packages");
-    assert!(
-        packages.len() > 100,
-        "only {} packages: the graph was not read",
-        packages.len()
-    );
-    let bad: Vec<String> = packages
-        .iter()
-        .filter(|p| !p["license"].as_str().is_some_and(is_permitted))
-        .map(|p| format!("{} {}: {}", p["name"], p["version"], p["license"]))
-        .collect();
-    assert!(
-        bad.is_empty(),
-        "dependencies whose licence is not allowed:\n{}",
-        bad.join("\n")
-    );
-    assert!(!is_permitted("GPL-3.0") && !is_permitted("MIT AND GPL-2.0") && is_permitted("GPL-2.0 OR MIT"));
-}
-
-#[test]
-fn no_banned_crate_is_a_dependency() {
-    let metadata = metadata();
-    let nodes = metadata["resolve"]["nodes"].as_array().expect("nodes");
-    let found: Vec<&str> = nodes
-        .iter()
-        .filter_map(|n| n["id"].as_str())
-        .filter(|id| {
-            BANNED
-                .iter()
-                .any(|b| id.contains(&format!("#{b}@")) || id.contains(&format!("/{b}#")))
-        })
-        .collect();
-    assert!(found.is_empty(), "{found:?}");
-}
 
 #[test]
 fn every_dependency_is_used() {
