@@ -42,7 +42,7 @@ pub use field_type::{FieldFlags, FieldType, TypeCode};
 pub use fixed_binary::{FixedBinary, FixedBinaryType, parse_ipv4};
 pub use json::{ArrayIndex, Json, JsonKind, JsonPath, JsonRef, JsonTree, PathLeg};
 pub use letter_case::{lower_case, upper_case};
-pub use text::{format_double, format_double_within, format_float};
+pub use text::{format_double, format_double_within, format_float, identifier};
 pub use time::{
     DateFlags, Duration, ParsedDuration, ParsedTime, Time, TimeKind, is_utc, is_utc_name, offset_seconds,
     portable_zone_name, time_zone,

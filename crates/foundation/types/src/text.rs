@@ -17,6 +17,11 @@ const FIXED_DIGITS: i32 = 15;
 /// The number of significant digits that a FLOAT displays.
 const FLOAT_DIGITS: usize = 6;
 
+/// Quotes `name` as an SQL identifier.
+pub fn identifier(name: &str) -> String {
+    format!("`{}`", name.replace('`', "``"))
+}
+
 /// Formats a DOUBLE as MySQL does when an expression converts it to a string.
 pub fn format_double(value: f64) -> String {
     format_double_within(value, DOUBLE_CHARS).0

@@ -14,11 +14,12 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use ilmenite_base::counted;
+use ilmenite_types::identifier;
 use mysql_async::Row;
 
 use super::ClientArgs;
 use super::grid::cell;
-use super::transfer::{name, path, quoted};
+use super::transfer::{path, quoted};
 use relay::Relay;
 use status::stream_fault;
 use watch::JobWatcher;
@@ -235,7 +236,11 @@ async fn start(args: StartArgs) -> Result<(), String> {
 
 /// Creates the job, or finds it in progress, and reports on it until its copy has ended.
 async fn create(args: StartArgs, options: &str) -> Result<(), String> {
-    let databases: Vec<String> = args.databases.iter().map(|database| name(database)).collect();
+    let databases: Vec<String> = args
+        .databases
+        .iter()
+        .map(|database| identifier(database))
+        .collect();
     let (url, threads) = (quoted(args.from.as_deref().unwrap_or_default()), args.threads);
     let mut sql = format!(
         "ADMIN CREATE MIGRATION FROM {url} DATABASES {} WITH threads = {threads}{options}",

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::Args;
 use futures::{Stream, StreamExt};
+use ilmenite_types::identifier;
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Row};
 
@@ -178,15 +179,11 @@ fn clause(words: &str, value: Option<impl std::fmt::Display>) -> String {
     value.map_or_else(String::new, |value| format!(" {words} {value}"))
 }
 
-pub(super) fn name(name: &str) -> String {
-    format!("`{}`", name.replace('`', "``"))
-}
-
 /// Quotes `database.table`, or an unqualified name, as a SQL identifier.
 pub(super) fn path(path: &str) -> String {
     match path.split_once('.') {
-        Some((database, table)) => format!("{}.{}", name(database), name(table)),
-        None => name(path),
+        Some((database, table)) => format!("{}.{}", identifier(database), identifier(table)),
+        None => identifier(path),
     }
 }
 
@@ -198,7 +195,7 @@ impl TableSelectionArgs {
         match (&self.database[..], &self.table[..]) {
             ([], []) => "DATABASE *".into(),
             ([], tables) => format!("TABLE {}", list(tables, path)),
-            (databases, _) => format!("DATABASE {}", list(databases, name)),
+            (databases, _) => format!("DATABASE {}", list(databases, identifier)),
         }
     }
 }
@@ -240,10 +237,11 @@ fn print_backup(row: &Row) {
 }
 
 pub(crate) async fn restore(args: RestoreArgs) -> Result<(), String> {
-    let to = args
-        .to
-        .as_deref()
-        .map(if args.what.table.is_empty() { name } else { path });
+    let to = args.to.as_deref().map(if args.what.table.is_empty() {
+        identifier
+    } else {
+        path
+    });
     let until = args.until.map(|until| match until.eq_ignore_ascii_case("end") {
         true => "END".to_owned(),
         false => format!("TIMESTAMP {}", quoted(&until)),

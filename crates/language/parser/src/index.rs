@@ -79,14 +79,7 @@ pub(crate) fn key(c: &mut Cursor) -> Parse<IndexDef> {
         kind,
         name: name.filter(|_| kind != IndexKind::Primary),
         if_not_exists,
-        parts: Vec::new(),
-        comment: String::new(),
-        invisible: false,
-        clustered: None,
-        condition: None,
-        global: false,
-        parser: None,
-        using_btree: false,
+        ..IndexDef::default()
     };
     index_type(c, &mut index)?;
     index_parts(c, &mut index)?;
@@ -203,14 +196,7 @@ pub(crate) fn create_index(c: &mut Cursor) -> Parse<Option<Ddl>> {
         kind,
         name: Some(c.identifier()?),
         if_not_exists,
-        parts: Vec::new(),
-        comment: String::new(),
-        invisible: false,
-        clustered: None,
-        condition: None,
-        global: false,
-        parser: None,
-        using_btree: false,
+        ..IndexDef::default()
     };
     index_type(c, &mut index)?;
     c.expect_word("ON")?;

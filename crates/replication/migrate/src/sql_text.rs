@@ -1,7 +1,8 @@
 //! Builds and takes apart SQL text.
 
-pub(crate) use ilmenite_auth::quote::{identifier as name, quoted as literal};
+pub(crate) use ilmenite_auth::quote::quoted as literal;
 use ilmenite_store::EntryDigest;
+pub(crate) use ilmenite_types::identifier as name;
 
 pub(crate) fn hex_literal(bytes: &[u8]) -> String {
     let digits: Vec<String> = bytes.iter().map(|byte| format!("{byte:02X}")).collect();

@@ -22,13 +22,12 @@ mod partitions;
 mod programs;
 
 use ilmenite_alter::{DdlStatement, JobOrigin, TableName};
-use ilmenite_auth::quote::identifier;
 use ilmenite_binlog::QueryStatus;
 use ilmenite_catalog::{Name, SchemaView, TableId, TableRef};
 use ilmenite_ddl::{Job, published_job};
 use ilmenite_error::{Error, Result};
 use ilmenite_store::{StoreRef, Timestamp};
-use ilmenite_types::Collation;
+use ilmenite_types::{Collation, identifier};
 
 use crate::schema_change::{LogAction, RowSet, SchemaChange};
 pub(crate) use alter::converts_differently;

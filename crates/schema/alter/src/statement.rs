@@ -290,7 +290,7 @@ pub struct CreateTable {
 }
 
 /// The definition of an index to create.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct IndexSpec {
     /// The index name. With `None`, the index is named after its first column, with a suffix `_2`, `_3`, … if
     /// that name is taken.

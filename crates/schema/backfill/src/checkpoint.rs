@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ilmenite_sort::key_successor;
-use ilmenite_store::{KeyRange, KvBatch};
+use ilmenite_store::{KeyRange, KvBatch, key_successor};
 use ilmenite_task::{SubtaskContext, TaskError};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -1,8 +1,8 @@
 //! Runs a write&ingest subtask, and ingests entries that were sorted in memory.
 
 use ilmenite_catalog::IndexId;
-use ilmenite_sort::{SortedEntries, key_successor};
-use ilmenite_store::{EntryDigest, KeyRange, KvBatch};
+use ilmenite_sort::SortedEntries;
+use ilmenite_store::{EntryDigest, KeyRange, KvBatch, key_successor};
 use ilmenite_task::{SubtaskContext, TaskError};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -14,8 +14,8 @@ use ilmenite_base::{background, json_codec};
 use ilmenite_boxed_async::boxed_async;
 use ilmenite_catalog::MetaReader;
 use ilmenite_objstore::ObjectStorage;
-use ilmenite_sort::{PlannedRange, RunMeta, RunSetWriter, TARGET_RUN_BYTES, WriterOptions, key_successor};
-use ilmenite_store::{EntryDigest, KeyRange, KvBatch, Timestamp};
+use ilmenite_sort::{PlannedRange, RunMeta, RunSetWriter, TARGET_RUN_BYTES, WriterOptions};
+use ilmenite_store::{EntryDigest, KeyRange, KvBatch, Timestamp, key_successor};
 use ilmenite_task::{
     Cleanup, GatherInput, Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskKind, TaskState,
 };

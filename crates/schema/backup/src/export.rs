@@ -10,8 +10,8 @@ use ilmenite_catalog::{ColumnInfo, TableId, TableInfo};
 use ilmenite_codec::RowDecoder;
 use ilmenite_codec::key::{decode_record_handle, record_range};
 use ilmenite_formats::{Column, FileFormat, FileSchema};
-use ilmenite_sort::{PlannedRange, key_successor};
-use ilmenite_store::{KeyRange, KvBatch, Timestamp};
+use ilmenite_sort::PlannedRange;
+use ilmenite_store::{KeyRange, KvBatch, Timestamp, key_successor};
 use ilmenite_table::{RowExtender, handle_layout, row_column};
 use ilmenite_task::{
     Cleanup, GatherInput, Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskKind, TaskState,

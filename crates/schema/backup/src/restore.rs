@@ -12,8 +12,8 @@ use ilmenite_codec::key::{
 };
 use ilmenite_codec::memcomparable::read_i64;
 use ilmenite_coprocessor::{Checksum, ChecksumStream};
-use ilmenite_sort::{RunMeta, key_successor};
-use ilmenite_store::{Ingest, KeyRange, KvBatch, Timestamp};
+use ilmenite_sort::RunMeta;
+use ilmenite_store::{Ingest, KeyRange, KvBatch, Timestamp, key_successor};
 use ilmenite_table::whole_tables;
 use ilmenite_task::{
     Cleanup, GatherInput, Plan, PlanInput, Progress, SubtaskContext, Task, TaskError, TaskKind, TaskState,

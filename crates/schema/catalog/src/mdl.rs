@@ -63,10 +63,6 @@ impl TransactionPins {
         self.cell.holding.lock().statement = statement;
     }
 
-    pub fn set_user(&self, user: &str) {
-        self.cell.holding.lock().user = user.into();
-    }
-
     /// Takes a metadata lock on `table`, which the caller resolved in `view`, until `clear` is called.
     /// `writes` requests write access. A table that is already pinned keeps its pinned definition, regardless
     /// of `view`.

@@ -11,7 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use ilmenite_catalog::{Catalog, TableId, TableInfo};
 use ilmenite_codec::key::decode_table_id;
-use ilmenite_store::{Check, KeyRange, ScanOptions, StoreRef, Timestamp, Transaction, TxnMode, rows};
+use ilmenite_store::{
+    Check, KeyRange, ScanOptions, StoreRef, Timestamp, Transaction, TxnMode, key_successor, rows,
+};
 
 use crate::error::Result;
 
@@ -150,7 +152,7 @@ pub async fn fold_row_moves(catalog: &Catalog, may_undo: bool) -> ilmenite_catal
             txn.commit(catalog.commit_options()?).await?;
         }
         match markers.get(FOLDED_MARKERS - 1) {
-            Some((last, _)) => rest.start = [&last[..], &[0]].concat().into(),
+            Some((last, _)) => rest.start = key_successor(last),
             None => return Ok(()),
         }
     }

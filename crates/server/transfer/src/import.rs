@@ -14,7 +14,6 @@ use ilmenite_alter::{
     DdlError, DdlStatement, ImportInto as Import, JobId, JobRequest, JobSettings, SourceFile, TableName,
     VerifyLevel,
 };
-use ilmenite_auth::quote::identifier;
 use ilmenite_base::redact::redact_uri;
 use ilmenite_base::{ErrorClass, JsonCodec};
 use ilmenite_catalog::{TriggerEvent, TriggerInfo};
@@ -32,6 +31,7 @@ use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_session::jobs::{job_settings, option_value, runs_async, wait_for_end};
 use ilmenite_session::scratch::StatementTempDir;
+use ilmenite_types::identifier;
 use ilmenite_vars::Scope;
 
 use crate::load::plan_for_import;

@@ -1,4 +1,6 @@
-//! Quotes identifiers, strings and account names for use in SQL.
+//! Quotes strings and account names for use in SQL.
+
+use ilmenite_types::identifier;
 
 /// Quotes `text` as an SQL string literal.
 pub fn quoted(text: &str) -> String {
@@ -16,11 +18,6 @@ pub fn quoted(text: &str) -> String {
     }
     out.push('\'');
     out
-}
-
-/// Quotes `name` as an SQL identifier.
-pub fn identifier(name: &str) -> String {
-    format!("`{}`", name.replace('`', "``"))
 }
 
 /// Formats an account name as `'user'@'host'`.

@@ -12,7 +12,8 @@ use ilmenite_plan::expr_analysis::{is_fixed, walk};
 use ilmenite_plan::traversal::visit;
 use ilmenite_plan::{BytesRange, Node, NodeId, NodeKind, PlannedStatement, TableScan};
 use ilmenite_session::SessionContext;
-use ilmenite_store::{KeyRange, KvBatch, ScanOptions, StoreRef, Timestamp};
+use ilmenite_session::statement::count_keys;
+use ilmenite_store::Timestamp;
 
 /// The number of keys at which the count for one scan stops.
 const MAX_KEYS: usize = 20_000;
@@ -50,7 +51,12 @@ impl RangeCounts {
         let (mut keys, deadline) = (HashMap::new(), tokio::time::Instant::now() + TIMEOUT);
         for (node, ranges) in scans {
             ctx.statement.check()?;
-            match tokio::time::timeout_at(deadline, count(&ctx.engine.store, ranges, read_ts)).await {
+            match tokio::time::timeout_at(
+                deadline,
+                count_keys(&ctx.engine.store, &ranges, read_ts, MAX_KEYS),
+            )
+            .await
+            {
                 Ok(count) => keys.insert(node, count?),
                 Err(_) => break,
             };
@@ -114,23 +120,4 @@ pub(crate) fn has_constant_bounds(scan: &TableScan) -> bool {
         });
         is_constant
     })
-}
-
-async fn count(store: &StoreRef, ranges: Vec<BytesRange>, read_ts: Timestamp) -> Result<usize> {
-    let (mut keys, mut batch) = (0, KvBatch::new());
-    for range in ranges {
-        let options = ScanOptions {
-            key_only: true,
-            limit: MAX_KEYS - keys,
-            ..ScanOptions::default()
-        };
-        let mut scan = store.scan(KeyRange::new(range.start, range.end), read_ts, options)?;
-        while scan.next_batch(&mut batch).await? {
-            keys += batch.len();
-        }
-        if keys >= MAX_KEYS {
-            break;
-        }
-    }
-    Ok(keys)
 }

@@ -99,21 +99,9 @@ fn virtual_info(table: &dyn VirtualTable) -> TableInfo {
         field_type.flags.set(FieldFlags::NO_DEFAULT_VALUE, not_null);
         ColumnInfo {
             id: offset as i64 + 1,
-            name: Name::new(column.name),
             offset,
-            field_type,
             state: SchemaState::Public,
-            default: None,
-            default_is_expr: false,
-            origin_default: None,
-            comment: String::new(),
-            changing_type: None,
-            changing_name: None,
-            transition: None,
-            first_id: None,
-            invisible: false,
-            generated: Default::default(),
-            unknown: Default::default(),
+            ..ColumnInfo::new(column.name, field_type)
         }
     });
     let columns: Vec<ColumnInfo> = columns.collect();

@@ -1,8 +1,8 @@
 //! Formats partition definitions for `information_schema.PARTITIONS`.
 
-use ilmenite_auth::quote::{identifier, quoted};
+use ilmenite_auth::quote::quoted;
 use ilmenite_catalog::{PartitionDefinition, PartitionKind, TableInfo};
-use ilmenite_types::{Datum, default_bytes};
+use ilmenite_types::{Datum, default_bytes, identifier};
 
 use crate::define::maybe_text;
 

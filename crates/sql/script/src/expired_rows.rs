@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{
     EventInterval, EventPeriod, EventUnit, Name, SchemaState, SchemaView, TableId, TableInfo,
 };
@@ -11,7 +10,7 @@ use ilmenite_executor::Row;
 use ilmenite_parser::{LexMode, Statement, parse_single};
 use ilmenite_session::statement::{CollectingSink, run_query_or_dml};
 use ilmenite_session::{NodeServices, SessionContext};
-use ilmenite_types::Datum;
+use ilmenite_types::{Datum, identifier};
 use jiff::civil::DateTime;
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{SignedDuration, Span, Timestamp};

@@ -51,6 +51,7 @@ pub use discard::DiscardSink;
 pub use eval_context::{RunVariables, apply_side_effects, begin_run, build_options, eval_context};
 pub use evaluate::{evaluate, evaluate_variable};
 pub use expression_plan::{ExpressionPlan, with_eval_context};
+pub use index_probes::count_keys;
 pub use plan::{access, is_dml, plan};
 pub use prepared::{PreparedPlan, describe, describe_for_view, run_prepared};
 pub use read_only::{check_read_only, check_targets_writable};

@@ -21,7 +21,6 @@ pub(crate) fn column_keys(def: &ColumnDef) -> impl Iterator<Item = (IndexSpec, O
 
 fn column_key(def: &ColumnDef, is_primary: bool) -> (IndexSpec, Option<bool>) {
     let index = IndexSpec {
-        name: None,
         columns: vec![IndexPart {
             column: Name::new(&def.name),
             column_id: None,
@@ -31,16 +30,8 @@ fn column_key(def: &ColumnDef, is_primary: bool) -> (IndexSpec, Option<bool>) {
         }],
         unique: true,
         primary: is_primary,
-        invisible: false,
-        comment: String::new(),
-        if_not_exists: false,
-        implicit: false,
-        fulltext: None,
-        spatial: false,
-        vector: None,
-        using_btree: false,
-        condition: None,
         global: def.global,
+        ..IndexSpec::default()
     };
     (index, def.clustered.filter(|_| is_primary))
 }

@@ -7,10 +7,9 @@
 use ilmenite_alter::{
     AlterAction as Action, DdlStatement, ForeignKeySpec, JobRequest, JobSettings, PartitionChange, TableName,
 };
-use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{ColumnInfo, Name, SchemaView, TableInfo};
 use ilmenite_infoschema::show::column_line;
-use ilmenite_types::{FieldFlags, FieldType, TypeCode};
+use ilmenite_types::{FieldFlags, FieldType, TypeCode, identifier};
 use jiff::tz::TimeZone;
 
 /// Gives `column` the rounding method of `partner`, and returns whether that changed the column.

@@ -3,12 +3,11 @@
 
 use ilmenite_alter::schema::begin_alter;
 use ilmenite_alter::{AlterAction as Action, DdlStatement, JobRequest, JobSettings, TableName};
-use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{IndexColumn, Name, SchemaView, TableInfo};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::AlterAction;
 use ilmenite_session::Warnings;
-use ilmenite_types::FieldFlags;
+use ilmenite_types::{FieldFlags, identifier};
 
 /// Returns the action that sorts the rows of `table`, if `clauses` have an ORDER BY. `actions` are the
 /// translated other clauses. Adds a warning instead if the ORDER BY has no effect.

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use ilmenite_types::{DateFlags, Datum, Time, TimeKind};
+use ilmenite_types::{DateFlags, Datum, Time, TimeKind, identifier};
 
 use crate::columns::name_key;
 use crate::values::{DateFormat, Interpretation, ValueNotation, interpret_date, interpret_number, truth};
@@ -253,7 +253,7 @@ pub fn column_definitions(names: &[String], types: &[String]) -> String {
             name = format!("column_{number}");
             number += types.len();
         }
-        format!("  `{}` {sql_type}", name.replace('`', "``"))
+        format!("  {} {sql_type}", identifier(&name))
     };
     let definitions: Vec<String> = types.iter().enumerate().map(definition).collect();
     format!("(\n{}\n)", definitions.join(",\n"))

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use ilmenite_types::{Datum, FieldType, TypeCode};
+use ilmenite_types::{Datum, FieldType, TypeCode, identifier};
 use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 
@@ -256,8 +256,11 @@ pub(crate) struct SqlWriter {
 
 impl SqlWriter {
     pub(crate) fn new(content: &FileSchema) -> SqlWriter {
-        let name = |name: &str| format!("`{}`", name.replace('`', "``"));
-        let names: Vec<String> = content.columns.iter().map(|column| name(&column.name)).collect();
+        let names: Vec<String> = content
+            .columns
+            .iter()
+            .map(|column| identifier(&column.name))
+            .collect();
         let (columns, zero) = match content.names_columns {
             true => (
                 format!(" ({})", names.join(",")),
@@ -277,7 +280,7 @@ impl SqlWriter {
                 .map(|column| column.field_type.clone())
                 .collect(),
             zone: content.zone.0.clone(),
-            insert: format!("INSERT INTO {}{columns} VALUES\n(", name(&content.table)),
+            insert: format!("INSERT INTO {}{columns} VALUES\n(", identifier(&content.table)),
             open: None,
             text: Vec::new(),
         }

@@ -63,5 +63,5 @@ pub use run_set::{RunSet, RunSetBuilder, RunSummary, SUMMARY_KEYS};
 pub use schedule::{MergeResources, MergeSchedule, RunLayout, SubtaskSize};
 pub use shuffle_batch::{ShuffleBatch, sort_shuffle_batches, split_points};
 pub use sorter::{RunSorter, SortOutput, SortedEntries, SortedRun, SorterOptions};
-pub use survey::{MAX_RANGES, PlannedRange, RangeInputs, RunSurvey, key_successor};
+pub use survey::{MAX_RANGES, PlannedRange, RangeInputs, RunSurvey};
 pub use writer::{RunSetWriter, TARGET_RUN_BYTES, WriterOptions};

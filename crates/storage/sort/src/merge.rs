@@ -214,10 +214,6 @@ impl Merge {
         &self.filter.found
     }
 
-    pub fn into_duplicates(self) -> Duplicates {
-        self.filter.found
-    }
-
     /// Advances the winning reader to its next entry and updates the loser tree.
     async fn advance(&mut self, winner: usize) -> Result<()> {
         let Some(reader) = &mut self.readers[winner] else {

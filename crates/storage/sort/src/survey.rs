@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use ilmenite_store::KeyRange;
+use ilmenite_store::{KeyRange, key_successor};
 use serde::{Deserialize, Serialize};
 
 use crate::key_sample::KeySample;
@@ -237,12 +237,4 @@ impl RunSurvey {
         };
         starts.windows(2).map(range).collect()
     }
-}
-
-/// Returns the smallest key that is greater than `key`.
-pub fn key_successor(key: &[u8]) -> Bytes {
-    let mut after = Vec::with_capacity(key.len() + 1);
-    after.extend_from_slice(key);
-    after.push(0);
-    after.into()
 }

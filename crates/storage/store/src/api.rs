@@ -127,6 +127,11 @@ impl fmt::Debug for KeyRange {
     }
 }
 
+/// Returns the smallest key that is greater than `key`.
+pub fn key_successor(key: &[u8]) -> Bytes {
+    [key, &[0]].concat().into()
+}
+
 /// Returns the smallest key that is greater than all keys starting with `prefix`, or an empty key if there is
 /// none.
 pub fn prefix_end(prefix: &[u8]) -> Bytes {

@@ -46,14 +46,6 @@ pub(crate) fn decode_bound(encoded: &[u8]) -> Bytes {
     raw.into()
 }
 
-/// Returns the smallest key that is greater than `key`.
-pub(crate) fn after(key: &[u8]) -> Bytes {
-    let mut next = Vec::with_capacity(key.len() + 1);
-    next.extend_from_slice(key);
-    next.push(0);
-    next.into()
-}
-
 /// Returns the smaller of two range ends, where an empty end means unbounded.
 pub(crate) fn least_end(a: &Bytes, b: &Bytes) -> Bytes {
     match (a.is_empty(), b.is_empty()) {

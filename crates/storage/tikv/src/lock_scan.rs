@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures::future::try_join_all;
 use ilmenite_proto::kvrpcpb::{LockInfo, Op, ScanLockRequest};
-use ilmenite_store::{KeyRange, Result, Timestamp};
+use ilmenite_store::{KeyRange, Result, Timestamp, key_successor};
 
 use crate::backoff::BackoffReason;
 use crate::cluster::Cluster;
@@ -74,7 +74,7 @@ impl Cluster {
                 end = locks[locks.len() - 1].key.clone();
                 locks.retain(|lock| lock.key < end);
                 if locks.is_empty() {
-                    (limit, end) = (0, key::after(&end));
+                    (limit, end) = (0, key_successor(&end));
                     continue;
                 }
             }
@@ -125,7 +125,7 @@ impl Cluster {
             let (Some(first), Some(last)) = (keys.first(), keys.last()) else {
                 continue;
             };
-            let range = KeyRange::new(first.clone(), key::after(last));
+            let range = KeyRange::new(first.clone(), key_successor(last));
             match self.lock_page(&range, began).await? {
                 LockPage::Locks(locks, rest) => {
                     found.extend(

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use ilmenite_proto::kvrpcpb::SplitRegionRequest;
-use ilmenite_store::{Error, RegionSplit, Result, Timestamp};
+use ilmenite_store::{Error, RegionSplit, Result, Timestamp, key_successor};
 
 use crate::backoff::{Backoff, BackoffReason};
 use crate::cluster::Cluster;
@@ -84,7 +84,7 @@ impl Cluster {
             // The region cache does not learn of a merge until a request fails.
             let region = self
                 .regions
-                .scan_first(first, &key::after(first), 1, &mut backoff)
+                .scan_first(first, &key_successor(first), 1, &mut backoff)
                 .await?
                 .remove(0);
             if region.start == first {

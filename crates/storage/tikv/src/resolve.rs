@@ -21,7 +21,7 @@ use ilmenite_proto::kvrpcpb::{
     Action, CheckSecondaryLocksRequest, CheckTxnStatusRequest, CheckTxnStatusResponse, LockInfo, Op,
     PessimisticRollbackRequest, ResolveLockRequest,
 };
-use ilmenite_store::{Error, KeyRange, Result, Timestamp};
+use ilmenite_store::{Error, KeyRange, Result, Timestamp, key_successor};
 use tokio::time::Instant;
 
 use crate::backoff::{Backoff, BackoffReason};
@@ -555,7 +555,7 @@ impl Cluster {
         if !is_pessimistic(lock) || !left.is_zero() {
             return Ok(Vec::new());
         }
-        let following = KeyRange::new(crate::key::after(&lock.key), Bytes::new());
+        let following = KeyRange::new(key_successor(&lock.key), Bytes::new());
         let (mut locks, _) = self.first_locks(following, Timestamp(lock.lock_version)).await?;
         locks.retain(|other| {
             has_same_owner(lock, other) && other.lock_for_update_ts <= lock.lock_for_update_ts

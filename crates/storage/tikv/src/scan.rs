@@ -8,7 +8,7 @@ use ilmenite_base::background;
 use ilmenite_boxed_async::boxed_async;
 use ilmenite_proto::kvrpcpb::{self, KvPair, LockInfo, ScanRequest};
 use ilmenite_proto::pairs::Pairs;
-use ilmenite_store::{Error, KeyRange, KvBatch, Result, Scan, ScanOptions, Timestamp};
+use ilmenite_store::{Error, KeyRange, KvBatch, Result, Scan, ScanOptions, Timestamp, key_successor};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::cluster::Cluster;
@@ -280,7 +280,7 @@ impl Cursor {
                 if reverse {
                     self.range.end = Bytes::copy_from_slice(last);
                 } else {
-                    self.range.start = key::after(last);
+                    self.range.start = key_successor(last);
                 }
             }
         }

@@ -7,7 +7,7 @@ use super::view::corrupt;
 use super::{Cell, HandleLayout, RowColumn, RowView};
 use crate::memcomparable::cut_one;
 use crate::{ColumnCodec, ColumnId, HandleRef};
-use ilmenite_types::{Datum, FieldType, Result};
+use ilmenite_types::{Datum, Result};
 
 #[derive(Debug)]
 pub(super) struct DecoderColumn {
@@ -62,16 +62,6 @@ impl RowDecoder {
             })
             .collect::<Result<Vec<_>>>()?;
         Ok(RowDecoder { columns })
-    }
-
-    /// Creates a decoder for a table without a clustered key. Columns that a row does not store are read as
-    /// NULL.
-    pub fn for_columns(columns: &[(ColumnId, FieldType)]) -> Result<RowDecoder> {
-        let columns: Vec<_> = columns
-            .iter()
-            .map(|(id, field_type)| RowColumn::new(*id, field_type.clone()))
-            .collect();
-        RowDecoder::new(&columns, &HandleLayout::HIDDEN)
     }
 
     /// Returns the number of columns decoded per row.

@@ -107,11 +107,6 @@ impl Time {
         self.with_date(year, month, day)
     }
 
-    /// Adds a signed number of years. 29 February becomes 28 February in a non-leap year.
-    pub fn add_years(&self, years: i64) -> Result<Time> {
-        self.add_months(years.checked_mul(12).ok_or_else(|| self.out_of_range())?)
-    }
-
     /// Returns `self` - `other` in microseconds, ignoring time zones. Fails with `OutOfRange` if either has a
     /// zero month or day.
     pub fn micros_since(&self, other: &Time) -> Result<i64> {

@@ -97,7 +97,7 @@ fn datetimes_convert_to_and_from_numbers() {
 #[test]
 fn interval_arithmetic_follows_the_calendar() {
     assert_eq!(dt("2024-01-31").add_months(1).unwrap(), dt("2024-02-29"));
-    assert_eq!(dt("2024-02-29").add_years(1).unwrap(), dt("2025-02-28"));
+    assert_eq!(dt("2024-02-29").add_months(12).unwrap(), dt("2025-02-28"));
     assert_eq!(dt("2024-03-01").add_days(-1).unwrap(), dt("2024-02-29"));
     assert_eq!(
         dt("2024-12-31 23:59:59").add_micros(1_000_000).unwrap(),

@@ -296,13 +296,17 @@ fn exp(a: &Args<'_>) -> Result<Datum> {
     real_or_null(x.exp(), a)
 }
 
-fn ln(a: &Args<'_>) -> Result<Datum> {
+fn logarithm(a: &Args<'_>, of: fn(f64) -> f64) -> Result<Datum> {
     let x = arg!(a.real(0));
     if x <= 0.0 {
         undefined(a)
     } else {
-        Ok(Datum::Double(x.ln()))
+        Ok(Datum::Double(of(x)))
     }
+}
+
+fn ln(a: &Args<'_>) -> Result<Datum> {
+    logarithm(a, f64::ln)
 }
 
 fn log(a: &Args<'_>) -> Result<Datum> {
@@ -317,21 +321,11 @@ fn log(a: &Args<'_>) -> Result<Datum> {
 }
 
 fn log2(a: &Args<'_>) -> Result<Datum> {
-    let x = arg!(a.real(0));
-    if x <= 0.0 {
-        undefined(a)
-    } else {
-        Ok(Datum::Double(x.log2()))
-    }
+    logarithm(a, f64::log2)
 }
 
 fn log10(a: &Args<'_>) -> Result<Datum> {
-    let x = arg!(a.real(0));
-    if x <= 0.0 {
-        undefined(a)
-    } else {
-        Ok(Datum::Double(x.log10()))
-    }
+    logarithm(a, f64::log10)
 }
 
 fn sign(a: &Args<'_>) -> Result<Datum> {

@@ -364,8 +364,9 @@ pub enum TypeName {
     FixedBinary(ilmenite_types::FixedBinaryType),
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum IndexKind {
+    #[default]
     Plain,
     Unique,
     Primary,
@@ -382,7 +383,7 @@ pub enum VectorDistance {
     InnerProduct,
 }
 
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct IndexDef {
     pub kind: IndexKind,
     pub name: Option<String>,

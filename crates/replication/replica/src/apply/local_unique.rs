@@ -14,12 +14,12 @@ use std::time::Duration;
 
 use ilmenite_alter::schema::index_spec;
 use ilmenite_alter::{AlterAction, DdlError, DdlStatement, JobOrigin, JobRequest, JobSettings, TableName};
-use ilmenite_auth::quote::identifier;
 use ilmenite_base::{ErrorClass, clock};
 use ilmenite_catalog::{IndexId, IndexInfo, SchemaState, TableId, TableInfo};
 use ilmenite_error::{Error, Result};
 use ilmenite_session::{NodeServices, ReplicaDuplicate};
 use ilmenite_store::{Check, Transaction, TxnMode, rows};
+use ilmenite_types::identifier;
 
 use super::target::TargetTable;
 

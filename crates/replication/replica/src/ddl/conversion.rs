@@ -6,10 +6,9 @@
 //! results for all pairs of types with those of MySQL 8.4 and MariaDB 10.11.
 
 use ilmenite_alter::{AlterAction, TableName};
-use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::TableInfo;
 use ilmenite_error::{Error, Result};
-use ilmenite_types::{FieldFlags, FieldType, TypeCode};
+use ilmenite_types::{FieldFlags, FieldType, TypeCode, identifier};
 
 use super::settings::SourceSettings;
 use super::{Follower, cannot_follow};

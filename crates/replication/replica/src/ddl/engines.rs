@@ -83,14 +83,7 @@ fn implied_index(key: &ForeignKeyDef, indexed: &mut Vec<Vec<String>>) -> Option<
     Some(IndexDef {
         kind: IndexKind::Plain,
         name: key.name.clone().or(key.index_name.clone()),
-        if_not_exists: false,
         parts: key.columns.iter().map(part).collect(),
-        comment: String::new(),
-        invisible: false,
-        clustered: None,
-        condition: None,
-        global: false,
-        parser: None,
-        using_btree: false,
+        ..IndexDef::default()
     })
 }

@@ -1,11 +1,10 @@
 //! Refuses the statements in which the source changes values by converting them as text.
 
 use ilmenite_alter::{AlterAction, TableName};
-use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{ColumnInfo, TableInfo};
 use ilmenite_error::Result;
 use ilmenite_parser::{Ddl, SourceTokenKind};
-use ilmenite_types::{Collation, TypeCode};
+use ilmenite_types::{Collation, TypeCode, identifier};
 
 use super::{Follower, cannot_follow};
 use crate::Flavor;

@@ -9,13 +9,12 @@ use std::sync::Arc;
 
 use ilmenite_alter::schema::{RebuiltTable, rebuilt_table};
 use ilmenite_alter::{AdoptTable, AlterAction, DdlStatement, JobRequest, TableName};
-use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{ColumnInfo, TableInfo, TableRef};
 use ilmenite_error::{Error, Result};
 use ilmenite_parser::{LexMode, Statement, parse_single};
 use ilmenite_session::SessionContext;
 use ilmenite_session::statement::{DiscardSink, run_query_or_dml};
-use ilmenite_types::{FieldFlags, TypeCode};
+use ilmenite_types::{FieldFlags, TypeCode, identifier};
 
 use super::conversion::{converted, differs_in_mariadb, unreproducible};
 use super::settings::is_substitute;

@@ -5,11 +5,10 @@
 use std::ops::Range;
 
 use ilmenite_alter::{AlterAction, TableName};
-use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{SchemaView, TableInfo};
 use ilmenite_error::Result;
 use ilmenite_parser::{AlterAction as Clause, Ddl, PartitionChange, SourceTokenKind, TypeName};
-use ilmenite_types::TypeCode;
+use ilmenite_types::{TypeCode, identifier};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 

@@ -16,13 +16,13 @@ use std::sync::Arc;
 use ilmenite_alter::AlterAction;
 use ilmenite_alter::schema::conversion_uses_time_zone;
 use ilmenite_alter::schema::rename_constraints;
-use ilmenite_auth::quote::{identifier, quoted};
+use ilmenite_auth::quote::quoted;
 use ilmenite_catalog::{ColumnInfo, DefaultKind, ForeignKey, SchemaView, TableInfo};
 use ilmenite_ddl::Job;
 use ilmenite_infoschema::default_text;
 use ilmenite_infoschema::show::partition_by;
 use ilmenite_table::{ExprOwner, TableExpr};
-use ilmenite_types::{Collation, Datum, FieldFlags, FieldType, TypeCode, time_zone};
+use ilmenite_types::{Collation, Datum, FieldFlags, FieldType, TypeCode, identifier, time_zone};
 use jiff::tz::TimeZone;
 
 use super::clauses::clauses;

@@ -4,10 +4,10 @@
 //! name. As in MySQL, a clause refers to an existing object by its old name, and to all others by their new
 //! names.
 
-use ilmenite_auth::quote::{identifier, quoted};
+use ilmenite_auth::quote::quoted;
 use ilmenite_catalog::{CheckInfo, ColumnInfo};
 use ilmenite_infoschema::show::check_line;
-use ilmenite_types::{FieldFlags, TypeCode};
+use ilmenite_types::{FieldFlags, TypeCode, identifier};
 use jiff::tz::TimeZone;
 
 use super::mysql_table::{MysqlKey, MysqlTable, column_text};

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-use ilmenite_auth::quote::{authorization, identifier, quoted};
+use ilmenite_auth::quote::{authorization, quoted};
 use ilmenite_catalog::{Name, SchemaState, SchemaView, ViewCheck, ViewInfo};
 use ilmenite_infoschema::show::{check_line, partition_by};
 use ilmenite_parser::{LexMode, SourceToken, source_tokens};
+use ilmenite_types::identifier;
 use jiff::tz::TimeZone;
 
 use super::mysql_table::{MysqlTable, column_text};

@@ -9,7 +9,6 @@
 //! - A CHECK constraint that MariaDB has named is left out, unless that MariaDB is the replica.
 //! - Clustering, AUTO_ID_CACHE and the table options that have no effect here are left out.
 
-use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{
     CheckInfo, ColumnId, ColumnInfo, ForeignKey, IndexId, Name, PartitionDefinition, PartitionInfo,
     ReplicaDialect, SchemaView, TableInfo,
@@ -17,6 +16,7 @@ use ilmenite_catalog::{
 use ilmenite_infoschema::show::{column_line, key_line};
 use ilmenite_infoschema::{Key, KeyPart, keys};
 use ilmenite_parser::{LexMode, SourceTokenKind, own_function_in, source_tokens};
+use ilmenite_types::identifier;
 use jiff::tz::TimeZone;
 
 /// A table's definition as a MySQL replica has it.

@@ -8,10 +8,10 @@
 //! since the replica last rebuilt either table, and that history is unknown here.
 
 use ilmenite_alter::{PartitionChange, TableName};
-use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{Name, PartitionDefinition, PartitionInfo, PartitionKind, TableId, TableInfo};
 use ilmenite_error::Result;
 use ilmenite_infoschema::show::{partition_by, partition_definition};
+use ilmenite_types::identifier;
 
 use super::mysql_table::MysqlTable;
 use super::{Located, Script};

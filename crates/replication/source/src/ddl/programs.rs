@@ -6,13 +6,13 @@
 
 use std::collections::BTreeSet;
 
-use ilmenite_auth::quote::{authorization, identifier, quoted};
+use ilmenite_auth::quote::{authorization, quoted};
 use ilmenite_binlog::{QueryStatus, sql_mode_bits, sql_mode_names};
 use ilmenite_catalog::{
     DataAccess, DatabaseProgram, EventInfo, EventSchedule, EventStatus, ProgramContext, RoutineInfo,
     RoutineKind, TriggerInfo,
 };
-use ilmenite_types::{Collation, time_zone};
+use ilmenite_types::{Collation, identifier, time_zone};
 use jiff::Timestamp;
 
 use super::{Located, Script, UTC, qualified};

@@ -7,7 +7,7 @@ use ilmenite_parser::ShowBinlogEvents;
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
 use ilmenite_session::rowset::{RowSet, text_column, uint_column};
-use ilmenite_types::Datum;
+use ilmenite_types::{Datum, identifier};
 
 use super::dump::FIRST_EVENT;
 use crate::BinaryLog;
@@ -89,7 +89,7 @@ fn info(event: &Event) -> String {
         }
         EventBody::Query(query) => match (&*query.database, String::from_utf8_lossy(&query.text)) {
             (database, text) if database.is_empty() || suppresses_use => text.into_owned(),
-            (database, text) => format!("use `{}`; {text}", database.replace('`', "``")),
+            (database, text) => format!("use {}; {text}", identifier(database)),
         },
         EventBody::TableMap(map) => format!("table_id: {} ({}.{})", map.table_id, map.database, map.table),
         EventBody::Rows(rows) if rows.is_statement_end() => {

@@ -6,6 +6,7 @@
 
 use ilmenite_catalog::Name;
 use ilmenite_parser::{LexMode, SourceToken, source_tokens};
+use ilmenite_types::identifier;
 
 /// The words that no column name can follow.
 const BEFORE_OBJECTS: [&str; 8] = [
@@ -111,7 +112,7 @@ pub(super) fn rename_in(
     [from, to]: [&Name; 2],
     has_object: ObjectLookup<'_>,
 ) {
-    let quoted = format!("`{}`", to.original.replace('`', "``"));
+    let quoted = identifier(&to.original);
     for token in StoredText::new(text, sql_mode)
         .uses_of(from, has_object)
         .iter()

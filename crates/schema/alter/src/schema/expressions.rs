@@ -181,19 +181,8 @@ pub(super) fn add_hidden_columns(
         table.max_col_id += 1;
         let column = ColumnInfo {
             id: table.max_col_id,
-            name: Name::new(hidden),
             offset: table.columns.len(),
-            field_type: part_type(&compiled)?,
             state,
-            default: None,
-            default_is_expr: false,
-            origin_default: None,
-            comment: String::new(),
-            changing_type: None,
-            changing_name: None,
-            transition: None,
-            first_id: None,
-            invisible: false,
             generated: GeneratedColumnInfo {
                 reads: names_read(&table.columns, &compiled)
                     .map(|name| (name, GoSetMember {}))
@@ -203,7 +192,7 @@ pub(super) fn add_hidden_columns(
                 hidden: true,
                 ..GeneratedColumnInfo::default()
             },
-            unknown: Default::default(),
+            ..ColumnInfo::new(hidden, part_type(&compiled)?)
         };
         part.column = column.name.clone();
         table.columns.push(column);

@@ -62,18 +62,8 @@ fn implicit_index_spec(spec: &ForeignKeySpec) -> IndexSpec {
     IndexSpec {
         name: spec.name.clone().or_else(|| spec.index_name.clone()),
         columns: spec.columns.iter().map(part).collect(),
-        unique: false,
-        primary: false,
-        invisible: false,
-        comment: String::new(),
-        if_not_exists: false,
-        condition: None,
-        global: false,
         implicit: true,
-        fulltext: None,
-        spatial: false,
-        vector: None,
-        using_btree: false,
+        ..IndexSpec::default()
     }
 }
 

@@ -18,7 +18,7 @@ use ilmenite_catalog::{
 };
 use ilmenite_parser::with_time_zone;
 use ilmenite_table::OLD_VERSION_QUALIFIER;
-use ilmenite_types::{FieldFlags, FieldType, TypeCode, is_utc_name};
+use ilmenite_types::{FieldFlags, FieldType, TypeCode, identifier, is_utc_name};
 
 use super::coexistence::begin_new_members;
 use super::column_diff::{TableColumnDiff, compare};
@@ -179,14 +179,8 @@ fn add_shadow_column(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zon
     table.max_col_id += 1;
     let shadow = ColumnInfo {
         id: table.max_col_id,
-        name: new.name.clone(),
         offset: table.columns.len(),
-        field_type,
         state: SchemaState::WriteOnly,
-        default: None,
-        default_is_expr: false,
-        origin_default: None,
-        comment: String::new(),
         generated: GeneratedColumnInfo {
             // Not marked hidden, because hidden columns are removed when no index uses them, and a shadow
             // column may have no index.
@@ -197,12 +191,7 @@ fn add_shadow_column(table: &mut TableInfo, offset: usize, new: &ColumnInfo, zon
             },
             ..generated
         },
-        changing_type: None,
-        changing_name: None,
-        transition: None,
-        first_id: None,
-        invisible: false,
-        unknown: Default::default(),
+        ..ColumnInfo::new(&new.name.original, field_type)
     };
     table.columns.push(shadow.clone());
     shadow
@@ -217,10 +206,7 @@ pub fn conversion_uses_time_zone(from: &FieldType, to: &FieldType) -> bool {
 
 /// Returns the SQL expression that yields the column's current value for a shadow column of type `ty`.
 pub(super) fn conversion_expression(column: &ColumnInfo, ty: &FieldType, zone: &str) -> String {
-    let name = format!(
-        "`{OLD_VERSION_QUALIFIER}`.`{}`",
-        column.name.original.replace('`', "``")
-    );
+    let name = format!("`{OLD_VERSION_QUALIFIER}`.{}", identifier(&column.name.original));
     let has_zone = conversion_uses_time_zone(&column.field_type, ty) && !is_utc_name(zone);
     with_time_zone(&name, has_zone.then_some(zone))
 }

@@ -5,7 +5,7 @@
 //! definition to know what to check. A schema change that affects a foreign key must update both tables in
 //! one schema version.
 
-use ilmenite_types::FieldType;
+use ilmenite_types::{FieldType, identifier};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -218,7 +218,7 @@ impl ForeignKey {
     /// Returns the constraint clause as shown by SHOW CREATE TABLE and in error messages. `schema` is the
     /// child table's database.
     pub fn clause(&self, schema: &str) -> String {
-        let quoted = |name: &Name| format!("`{}`", name.original.replace('`', "``"));
+        let quoted = |name: &Name| identifier(&name.original);
         let list = |names: &[Name]| names.iter().map(quoted).collect::<Vec<_>>().join(", ");
         let mut text = format!(
             "CONSTRAINT {} FOREIGN KEY ({}) REFERENCES ",

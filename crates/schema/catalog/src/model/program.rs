@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use ilmenite_base::json_codec;
+use ilmenite_types::identifier;
 use serde::{Deserialize, Serialize};
 
 use super::{Definer, EventInfo, Name, RoutineInfo, RoutineKind, stored_text};
@@ -56,10 +57,6 @@ impl ProgramContext {
         let text = text.replace('\\', "\\\\").replace('\0', "\\0");
         format!("'{}'", text.replace('\n', "\\n").replace('\r', "\\r"))
     }
-}
-
-pub(super) fn identifier(name: &str) -> String {
-    format!("`{}`", name.replace('`', "``"))
 }
 
 /// The kind of a [`DatabaseProgram`]. Each kind has its own namespace within a database.

@@ -1,9 +1,9 @@
 //! Defines the stored form of triggers. A trigger is part of its table's definition, so the table's metadata
 //! lock also covers the trigger.
 
+use ilmenite_types::identifier;
 use serde::{Deserialize, Serialize};
 
-use super::program::identifier;
 use super::{Name, ProgramContext, ProgramId, TableInfo};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -4,8 +4,7 @@ use bytes::Bytes;
 use ilmenite_alter::Result;
 use ilmenite_catalog::{IndexId, IndexInfo, TableInfo};
 use ilmenite_codec::key::{decode_record_handle, decode_table_id, record_range};
-use ilmenite_sort::key_successor;
-use ilmenite_store::{KeyRange, KvBatch, Region, ScanOptions, Timestamp};
+use ilmenite_store::{KeyRange, KvBatch, Region, ScanOptions, Timestamp, key_successor};
 use ilmenite_table::{IndexCodec, RepartitionCopier, RowExtender, evenly_spaced_keys, occupied_range};
 
 use super::Estimator;

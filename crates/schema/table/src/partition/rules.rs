@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use ilmenite_catalog::{ColumnInfo, PartitionInfo, PartitionKind, TableInfo};
 use ilmenite_error::Error as SqlError;
 use ilmenite_parser::sql::{BinaryOp, Expr as Ast, UnaryOp};
-use ilmenite_types::{DateFlags, Datum, FieldType, TypeCode};
+use ilmenite_types::{DateFlags, Datum, FieldType, TypeCode, identifier};
 
 use super::{PartitionMapping, Partitioner, parse_value};
 use crate::error::{Error, Result};
@@ -203,7 +203,7 @@ fn check_expression(table: &TableInfo, partition: &PartitionInfo) -> Result<()> 
     let text = partition.expression.to_lowercase();
     for at in &compiled.reads {
         let column = &table.columns[*at];
-        let name = format!("`{}`", column.name.lower.replace('`', "``"));
+        let name = identifier(&column.name.lower);
         let seconds = text.matches(&format!("unix_timestamp({name})")).count();
         let allowed = match column.field_type.tp {
             TypeCode::Timestamp => text.matches(&name).count(),

@@ -2,7 +2,7 @@
 
 use axum::extract::Path;
 use axum::response::{Redirect, Response};
-use ilmenite_auth::quote::identifier;
+use ilmenite_types::identifier;
 use maud::{Html, html};
 
 use crate::request::FormPost;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use axum::extract::Query;
 use axum::response::Response;
-use ilmenite_auth::quote::identifier;
 use ilmenite_session::FollowedState;
+use ilmenite_types::identifier;
 use maud::{Html, html};
 use serde::Deserialize;
 

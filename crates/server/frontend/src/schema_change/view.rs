@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range};
 
 use ilmenite_alter::{CreateView as NewView, DdlStatement};
-use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{Definer, Name, TableInfo, ViewAlgorithm, ViewCheck, ViewInfo, ViewSecurity};
 use ilmenite_error::{Error, Result};
 use ilmenite_expr::hides_stored_function;
@@ -17,6 +16,7 @@ use ilmenite_plan::{PlannedStatement, PlannedStatementKind, ResultColumn};
 use ilmenite_planner::{is_updatable, same_name};
 use ilmenite_session::SessionContext;
 use ilmenite_session::statement::{TEXT_MODES, describe_for_view, view_columns};
+use ilmenite_types::identifier;
 
 use super::definer::{accept_definer, named_definer};
 

@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use ilmenite_alter::schema::build_index;
 use ilmenite_alter::{IndexPart, IndexSpec};
-use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{IndexId, SchemaState, TableInfo, TableRef};
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{ResultSink, Row, StatementOutcome};
@@ -18,7 +17,7 @@ use ilmenite_plan::{PlannedStatement, Privilege};
 use ilmenite_session::SessionContext;
 use ilmenite_session::rowset::{RowSet, text_column, uint_column};
 use ilmenite_session::simulation::{HypotheticalPlanner, rows_read};
-use ilmenite_types::Datum;
+use ilmenite_types::{Datum, identifier};
 
 const TEXT_BYTES_MAX: usize = 16 << 10;
 const COLUMNS_MAX: usize = 3;
@@ -147,20 +146,8 @@ fn with_index(table: &TableInfo, columns: &[usize]) -> Option<TableRef> {
         })
     };
     let spec = IndexSpec {
-        name: None,
         columns: columns.iter().map(part).collect::<Option<_>>()?,
-        unique: false,
-        primary: false,
-        invisible: false,
-        comment: String::new(),
-        if_not_exists: false,
-        implicit: false,
-        fulltext: None,
-        spatial: false,
-        vector: None,
-        using_btree: false,
-        condition: None,
-        global: false,
+        ..IndexSpec::default()
     };
     let mut index = build_index(table, &spec, SchemaState::Public).ok()?;
     index.id = HYPOTHETICAL;

@@ -1,13 +1,14 @@
 //! Writes the routines, triggers and events of an export as scripts for the `mysql` client. The files have
 //! mydumper's names.
 
-use ilmenite_auth::quote::{identifier, quoted};
+use ilmenite_auth::quote::quoted;
 use ilmenite_backup::{BackupScope, file_stem};
 use ilmenite_catalog::{DatabaseProgram, ProgramContext, SchemaInfo, TableInfo};
 use ilmenite_error::{WarningLevel, code};
 use ilmenite_expr::SqlMode;
 use ilmenite_plan::Privilege;
 use ilmenite_session::SessionContext;
+use ilmenite_types::identifier;
 
 /// Returns the names and contents of the files with a database's programs. An export of single tables has only
 /// their triggers. A program whose definition the user may not see is omitted with a warning.

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ilmenite_plan::Privilege;
+use ilmenite_types::identifier;
 use serde::{Deserialize, Serialize};
 
 use super::routines::RoutineGrants;
 use super::set::PrivilegeSet;
-use crate::quote::{authorization, identifier};
+use crate::quote::authorization;
 use crate::wildcard;
 
 /// An account's grants, stored in the account's row.

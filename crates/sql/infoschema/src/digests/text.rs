@@ -1,7 +1,7 @@
 //! Spells a normalized statement as MySQL's DIGEST_TEXT does, because monitoring queries match it with LIKE.
 
-use ilmenite_auth::quote::identifier;
 use ilmenite_parser::{LexMode, SourceToken, SourceTokenKind, source_tokens};
+use ilmenite_types::identifier;
 
 use crate::keywords::is_keyword;
 

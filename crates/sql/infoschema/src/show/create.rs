@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use ilmenite_auth::quote::{authorization, identifier, quoted};
+use ilmenite_auth::quote::{authorization, quoted};
 use ilmenite_catalog::{
     AutoRandom, CheckInfo, ColumnInfo, DefaultKind, SequenceInfo, TableInfo, ViewCheck, ViewInfo,
 };
@@ -12,7 +12,7 @@ use ilmenite_parser::{split_time_zone, with_time_zone};
 use ilmenite_plan::{Privilege, virtual_schema};
 use ilmenite_session::SessionContext;
 use ilmenite_session::rowset::RowSet;
-use ilmenite_types::{Charset, Collation, Datum, FieldFlags, TypeCode};
+use ilmenite_types::{Charset, Collation, Datum, FieldFlags, TypeCode, identifier};
 use jiff::tz::TimeZone;
 
 use super::columns;

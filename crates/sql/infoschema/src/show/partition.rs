@@ -1,7 +1,8 @@
 //! Formats a table's partitioning in MySQL's syntax.
 
-use ilmenite_auth::quote::{identifier, quoted};
+use ilmenite_auth::quote::quoted;
 use ilmenite_catalog::{Name, PartitionDefinition, PartitionInfo, PartitionKind};
+use ilmenite_types::identifier;
 
 use crate::keywords::is_keyword;
 use crate::partitions::{listed_values, literals};

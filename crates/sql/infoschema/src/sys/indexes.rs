@@ -4,12 +4,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use futures::FutureExt;
-use ilmenite_auth::quote::identifier;
 use ilmenite_base::ErrorClass;
 use ilmenite_error::{Error, Result};
 use ilmenite_executor::{Row, VirtualFilter};
 use ilmenite_session::SessionContext;
-use ilmenite_types::Datum;
+use ilmenite_types::{Datum, identifier};
 
 use super::SCHEMA;
 use crate::define::{VirtualRowSource, VirtualTableDefinition};

@@ -5,13 +5,12 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use futures::FutureExt;
-use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{ALL_TABLES, LockHolder, LockMode, OpenTransaction, SchemaView, TableId};
 use ilmenite_error::Result;
 use ilmenite_executor::{Row, VirtualFilter};
 use ilmenite_plan::Privilege;
 use ilmenite_session::{AwaitedTable, LockedIndex, Process, SessionContext};
-use ilmenite_types::Datum;
+use ilmenite_types::{Datum, identifier};
 
 use super::SCHEMA;
 use crate::data_locks::transactions_by_connection;

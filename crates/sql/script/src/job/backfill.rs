@@ -11,7 +11,7 @@ use ilmenite_base::ErrorClass;
 use ilmenite_error::{Error, Result, code};
 use ilmenite_executor::{BackfillBatch, BatchInput, BatchRange, ScannedRows};
 use ilmenite_parser::{ParsedStatement, Statement, sql};
-use ilmenite_store::{KeyRange, KvBatch, ScanOptions};
+use ilmenite_store::{KeyRange, KvBatch, ScanOptions, key_successor};
 use ilmenite_table::{ByteRateLimiter, RowMoves};
 
 use super::batch_commit::{CommittingBatch, ExecutedBatch};
@@ -215,7 +215,7 @@ impl Runner {
             BatchInput::Selected(items) if let Some((last, _)) = items.last() => Ok(ScannedRows {
                 count: items.len(),
                 bytes: self.selected_bytes(items, plan).await?,
-                end: [&last[..], &[0]].concat().into(),
+                end: key_successor(&last[..]),
             }),
             _ => Err(Error::bug("a batch has no input")),
         }

@@ -133,7 +133,7 @@ impl ProgramCalls {
                 drop(reply.send(without_panic(ctx.rows(&table, &filter)).await?));
             }
             Request::Function(call, arguments, reply) => {
-                let (runner, outer) = self.enter(ctx, "function")?;
+                let (runner, outer) = self.enter(ctx)?;
                 let result = without_panic(runner.call_function(ctx, &call, arguments, eval)).await;
                 match self.leave(ctx, eval, outer, result, true) {
                     // SELECT … INTO must still deliver the values before the failed one.
@@ -155,7 +155,7 @@ impl ProgramCalls {
                         new: call.new.as_deref_mut(),
                         assigned: &mut call.assigned,
                     };
-                    let (runner, outer) = self.enter(ctx, "trigger")?;
+                    let (runner, outer) = self.enter(ctx)?;
                     let result = without_panic(runner.run_trigger(ctx, firing)).await;
                     self.leave(ctx, eval, outer, result, false)?;
                 }
@@ -165,16 +165,11 @@ impl ProgramCalls {
         Ok(None)
     }
 
-    /// Prepares the session for a program. `kind` is "trigger" or "function".
-    fn enter(
-        &self,
-        ctx: &mut SessionContext,
-        kind: &'static str,
-    ) -> Result<(&dyn StoredPrograms, OuterState)> {
+    /// Prepares the session for a program.
+    fn enter(&self, ctx: &mut SessionContext) -> Result<(&dyn StoredPrograms, OuterState)> {
         let missing = || Error::bug("the node has no interpreter for triggers and stored functions");
         let runner = self.engine.programs.get().ok_or_else(missing)?;
-        ctx.txn
-            .enter_program(kind, &self.transaction, self.tables.clone())?;
+        ctx.txn.enter_program(&self.transaction, self.tables.clone())?;
         Ok((&**runner, OuterState::take(ctx)))
     }
 

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{OpenTransaction, SchemaView, TableRef};
 use ilmenite_error::KeyLocation;
+use ilmenite_types::identifier;
 
 /// An index with its table's definition, which stays usable after the table is dropped.
 pub struct LockedIndex {

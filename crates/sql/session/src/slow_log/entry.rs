@@ -2,10 +2,10 @@
 
 use std::fmt::Write;
 
-use ilmenite_auth::quote::{identifier, quoted};
+use ilmenite_auth::quote::quoted;
 use ilmenite_base::redact::{assigns_secret, redact_text};
 use ilmenite_parser::{LexMode, ParsedStatement, SourceTokenKind, Statement, source_tokens};
-use ilmenite_types::{Datum, FieldType, TypeCode};
+use ilmenite_types::{Datum, FieldType, TypeCode, identifier};
 
 use crate::context::SessionContext;
 use crate::slow_log_writer::file::ENTRY_START;

@@ -46,7 +46,7 @@ pub(super) async fn underestimated(
                 continue;
             };
             let mut limit = 2 * probe.estimate() as usize + TOLERATED_ENTRIES;
-            if count(store, &chosen.1, ts, limit).await? < limit {
+            if count_keys(store, &chosen.1, ts, limit).await? < limit {
                 continue;
             }
             // All paths are read equally far, until the smallest has ended.
@@ -60,7 +60,7 @@ pub(super) async fn underestimated(
             while counts.iter().all(|entries| *entries == limit) && limit < most {
                 (limit, counts) = ((limit * GROWTH).min(most), Vec::new());
                 for (_, ranges) in &paths {
-                    counts.push(count(store, ranges, ts, limit).await?);
+                    counts.push(count_keys(store, ranges, ts, limit).await?);
                 }
             }
             for ((path, _), entries) in paths.iter().zip(counts) {
@@ -78,7 +78,12 @@ pub(super) async fn underestimated(
 }
 
 /// Counts the entries in `ranges`, up to `limit`.
-async fn count(store: &StoreRef, ranges: &[BytesRange], ts: Timestamp, limit: usize) -> Result<usize> {
+pub async fn count_keys(
+    store: &StoreRef,
+    ranges: &[BytesRange],
+    ts: Timestamp,
+    limit: usize,
+) -> Result<usize> {
     let (mut entries, mut batch) = (0, KvBatch::new());
     for range in ranges {
         let options = ScanOptions {

@@ -6,10 +6,10 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use ilmenite_auth::quote::identifier;
 use ilmenite_catalog::{TableInfo, ViewInfo};
 use ilmenite_error::{Result, code};
 use ilmenite_plan::{Resolution, Resolutions};
+use ilmenite_types::identifier;
 
 use super::views::{ViewSource, describe, query_of, statements};
 use crate::context::SessionContext;

@@ -1,6 +1,6 @@
 //! Derives column definitions from a query's result columns, for CREATE TABLE … SELECT and for views.
 
-use ilmenite_catalog::{ColumnInfo, Name, SchemaState};
+use ilmenite_catalog::{ColumnInfo, SchemaState};
 use ilmenite_error::{Error, Result};
 use ilmenite_plan::{PlannedStatement, PlannedStatementKind, ResultColumn};
 use ilmenite_planner::same_name;
@@ -49,21 +49,12 @@ pub fn column_definitions(planned: &PlannedStatement, tables: &StatementTables) 
         );
         ColumnInfo {
             id: offset as i64 + 1,
-            name: Name::new(&column.name),
             offset,
-            field_type: ty,
             state: SchemaState::Public,
             default,
             default_is_expr,
-            origin_default: None,
             comment,
-            changing_type: None,
-            changing_name: None,
-            transition: None,
-            first_id: None,
-            invisible: false,
-            generated: Default::default(),
-            unknown: Default::default(),
+            ..ColumnInfo::new(&column.name, ty)
         }
     });
     Ok(made.collect())

@@ -21,8 +21,6 @@ use crate::followed::FollowedState;
 
 /// A statement that waits for one of its triggers or stored functions.
 pub(super) struct OuterStatement {
-    /// The kind of the program: "trigger" or "function".
-    kind: &'static str,
     /// The tables that the statement reads or writes, which its programs must not write.
     tables: Arc<[TableId]>,
     /// The savepoints of the statement's caller, which the program does not see.
@@ -98,11 +96,6 @@ impl SessionTxn {
     /// Returns whether a trigger or stored function is running.
     pub(crate) fn is_nested(&self) -> bool {
         !self.outer.is_empty()
-    }
-
-    /// Returns whether the innermost running program is a "trigger" or a "function".
-    pub(crate) fn program_kind(&self) -> Option<&'static str> {
-        self.outer.last().map(|outer| outer.kind)
     }
 
     pub(crate) fn shared_pins(&self) -> SharedPins {
@@ -262,16 +255,10 @@ impl SessionTxn {
 
     /// Lends a unit's transaction to a trigger or stored function. `tables` are the tables that the unit's
     /// statement uses.
-    pub(crate) fn enter_program(
-        &mut self,
-        kind: &'static str,
-        shared: &SharedTransaction,
-        tables: Arc<[TableId]>,
-    ) -> Result<()> {
+    pub(crate) fn enter_program(&mut self, shared: &SharedTransaction, tables: Arc<[TableId]>) -> Result<()> {
         let open = self.open.as_mut().ok_or_else(no_transaction)?;
         let mut txn = shared.replace(None)?;
         self.outer.push(OuterStatement {
-            kind,
             tables,
             savepoints: std::mem::take(&mut open.savepoints),
             suspended: txn.as_mut().map(Transaction::suspend_statement),

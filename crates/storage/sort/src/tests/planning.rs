@@ -1,4 +1,4 @@
-use ilmenite_store::EntryDigest;
+use ilmenite_store::{EntryDigest, key_successor};
 use proptest::prelude::*;
 
 use super::*;

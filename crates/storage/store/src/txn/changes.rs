@@ -57,14 +57,14 @@ impl Transaction {
             let Some(last) = changes.last() else {
                 return Ok(None);
             };
-            rest.start = [&last.key[..], &[0]].concat().into();
+            rest.start = crate::key_successor(&last.key);
             return Ok(Some(changes));
         }
         let (keys, new): (Vec<Bytes>, Vec<_>) = self.first_writes(rest)?.into_iter().take(PAGE_KEYS).unzip();
         let Some(last) = keys.last() else {
             return Ok(None);
         };
-        rest.start = [&last[..], &[0]].concat().into();
+        rest.start = crate::key_successor(&last[..]);
         let known = Vec::from_iter(keys.iter().map(|key| self.old_values.as_ref()?.get(key)));
         let unknown = keys.iter().zip(&known).filter(|(_, old)| old.is_none());
         let mut read = match Vec::from_iter(unknown.map(|(key, _)| key.clone())) {

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ilmenite_proto::coprocessor;
-use ilmenite_store::{Error, KeyRange, Result};
+use ilmenite_store::{Error, KeyRange, Result, key_successor};
 
 use crate::key;
 
@@ -100,7 +100,7 @@ impl ScanRanges {
         for mut part in ascending {
             // TiKV would read only the start key of such a range. Neither half has that shape.
             if part.ends_at_successor() {
-                let second = key::after(&part.start);
+                let second = key_successor(&part.start);
                 let start = std::mem::replace(&mut part.start, second.clone());
                 ranges.push(coprocessor::KeyRange { start, end: second });
             }

@@ -16,7 +16,7 @@ use ilmenite_proto::import_sstpb::{
 use ilmenite_proto::kvrpcpb::Context;
 use ilmenite_proto::metapb::Peer;
 use ilmenite_proto::pairs::Pairs;
-use ilmenite_store::{Error, KeyRange, Result, StallCallback, Timestamp};
+use ilmenite_store::{Error, KeyRange, Result, StallCallback, Timestamp, key_successor};
 use tonic::{Request, Status};
 
 use crate::backoff::{Backoff, BackoffReason};
@@ -247,7 +247,7 @@ impl IngestJob {
             );
             return Err(RequestFailure::NotSent(Error::Unavailable(text)));
         };
-        let range = KeyRange::new(self.key(from), key::after(last));
+        let range = KeyRange::new(self.key(from), key_successor(last));
         self.cluster
             .resolve_under(range, self.ts)
             .await

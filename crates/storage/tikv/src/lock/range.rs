@@ -6,17 +6,16 @@ use ahash::AHashSet;
 use bytes::Bytes;
 use futures::future::{Either, ready, try_join, try_join_all};
 use ilmenite_proto::kvrpcpb::{LockInfo, Op};
-use ilmenite_store::{Error, KeyRange, LockKind, RangeLockRequest, Result, Timestamp};
+use ilmenite_store::{Error, KeyRange, LockKind, RangeLockRequest, Result, Timestamp, key_successor};
 
 use super::Engine;
-use crate::key;
 use crate::lock_scan::{LockPage, is_shared};
 use crate::resolve::{ReadView, has_same_owner};
 
 /// Returns the parts of `range` that a scan visits before and after `key`.
 fn split_around(range: &KeyRange, key: &Bytes, reverse: bool) -> (KeyRange, KeyRange) {
     let below = KeyRange::new(range.start.clone(), key.clone());
-    let above = KeyRange::new(key::after(key), range.end.clone());
+    let above = KeyRange::new(key_successor(key), range.end.clone());
     if reverse { (above, below) } else { (below, above) }
 }
 

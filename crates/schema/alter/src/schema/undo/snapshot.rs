@@ -8,7 +8,7 @@ use ilmenite_catalog::{
     PartitionInfo, SchemaView, TableId, TableInfo,
 };
 use ilmenite_parser::{LexMode, SourceTokenKind, source_tokens};
-use ilmenite_types::FieldFlags;
+use ilmenite_types::{FieldFlags, identifier};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::JobId;
@@ -69,7 +69,7 @@ fn rename_in_expression(text: &mut String, rename: &mut Renamer<'_>) {
             && !is_qualified
             && let Some(name) = rename(&token.text)
         {
-            text.replace_range(token.range.clone(), &format!("`{}`", name.replace('`', "``")));
+            text.replace_range(token.range.clone(), &identifier(&name));
         }
     }
 }
