@@ -350,3 +350,24 @@ async fn undo_that_restores_only_values_is_refused_after_a_conversion() {
     assert_eq!(rows(s, "SELECT d FROM t").await, ["1.234"]);
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restored_index_replaces_the_implicit_index_of_a_later_foreign_key() {
+    let node = Node::open().await;
+    let s = &mut node.session();
+    run_all(
+        s,
+        &[
+            TABLES[0],
+            "CREATE TABLE t (r INT, KEY own (r))",
+            "ALTER TABLE t DROP KEY own",
+        ],
+    )
+    .await;
+    let job = last_job(s).await;
+    ok(s, "ALTER TABLE t ADD FOREIGN KEY (r) REFERENCES p (id)").await;
+    assert_eq!(undo_of(s, &job).await, "successful");
+    let names = "SELECT index_name FROM information_schema.statistics WHERE table_name = 't'";
+    assert_eq!(rows(s, names).await, ["own"]);
+    node.stop().await;
+}

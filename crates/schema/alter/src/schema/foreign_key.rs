@@ -15,7 +15,7 @@ use crate::error::{DdlError, Result};
 use crate::statement::{AlterAction, ForeignKeySpec, IndexPart, IndexSpec};
 
 /// Returns whether the index starts with `columns`, so that it can support a foreign key on them.
-fn starts_with_columns(key: &IndexSpec, columns: &[Name]) -> bool {
+pub(super) fn starts_with_columns(key: &IndexSpec, columns: &[Name]) -> bool {
     key.condition.is_none()
         && key.fulltext.is_none()
         && key.vector.is_none()

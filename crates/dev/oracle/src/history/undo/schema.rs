@@ -291,9 +291,13 @@ impl Table {
                     kind: KeyKind::Implicit,
                     ..key
                 });
-            } else if key.kind != KeyKind::Implicit && key.is_ordered() {
-                self.keys
-                    .retain(|old| old.kind != KeyKind::Implicit || old.columns != [first]);
+            } else if key.is_ordered() {
+                let may_replace = |old: &Key| {
+                    key.kind != KeyKind::Implicit || (old.id != key.id && before.key(old.id).is_some())
+                };
+                self.keys.retain(|old| {
+                    old.kind != KeyKind::Implicit || old.columns != [first] || !may_replace(old)
+                });
             }
         }
         let is_partitioned = self.is_partitioned();

@@ -6,6 +6,7 @@ use super::columns::data_type;
 use super::merge::{Merge, MergedObject, Versions, position_after};
 use super::snapshot::{Definition, IndexDefinition, PRIMARY_KEY};
 use crate::error::Result;
+use crate::schema::foreign_key::starts_with_columns;
 use crate::schema::retention::preserves_retained_indexes;
 use crate::schema::type_change::prefix_length_for;
 use crate::statement::undo::{ColumnRule, RestoredObject};
@@ -80,7 +81,18 @@ impl Merge<'_> {
             let now = versions.now.get(index.lineage);
             let is_added = now.is_none_or(|now| needs_rebuild(now, &index.definition));
             if is_added {
-                self.actions.push(match self.retained_index(index) {
+                // As in MySQL, the index replaces a later implicit one. Only ADD INDEX does that.
+                let replaces = |other: &MergedObject<IndexDefinition>| {
+                    let spec = &other.definition.spec;
+                    let columns = Vec::from_iter(spec.columns.iter().map(|part| part.column.clone()));
+                    spec.implicit
+                        && !other.is_restored
+                        && starts_with_columns(&index.definition.spec, &columns)
+                };
+                let retained = self
+                    .retained_index(index)
+                    .filter(|_| !indexes.iter().any(replaces));
+                self.actions.push(match retained {
                     Some(id) => AlterAction::RestoreIndex {
                         id,
                         name: index.definition.name(),
