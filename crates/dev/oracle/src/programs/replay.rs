@@ -140,10 +140,6 @@ impl Replayer {
         if !script.iter().any(|step| step.sql.contains(PROBE)) {
             return false;
         }
-        // Only IGNORE reports a long string as 1265 instead of 1406. Its SQLSTATE is a warning's, so the probe misses it.
-        if difference.reference.ends_with("error 1265") {
-            return true;
-        }
         let probed = Vec::from_iter(script.iter().map(|step| Step {
             sql: variant(&step.sql, PROBE),
             ..step.clone()

@@ -30,12 +30,15 @@ pub(super) const WORKAROUNDS: [(&str, &str); 3] = [
 /// The variant in which the statements of [`with_error_probe`] record their errors.
 pub(super) const PROBE: &str = "probe";
 
-/// Makes a program's statement append its error code to `@probed_errors` in the variant [`PROBE`].
+/// Makes a program's statement append its error code to `@probed_errors` in the variant [`PROBE`]. IGNORE reports a
+/// long string as 1265 instead of 1406. That has the SQLSTATE of a warning, so only the row count shows a failure.
 pub(super) fn with_error_probe(sql: &str) -> String {
     format!(
         "/*{PROBE}: BEGIN DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN \
          GET STACKED DIAGNOSTICS CONDITION 1 @probed = MYSQL_ERRNO; \
-         SET @probed_errors = CONCAT(@probed_errors, ' ', @probed); RESIGNAL; END; */{sql}/*{PROBE}:; END*/"
+         SET @probed_errors = CONCAT(@probed_errors, ' ', @probed); RESIGNAL; END; \
+         DECLARE EXIT HANDLER FOR 1265 BEGIN GET STACKED DIAGNOSTICS @probed = ROW_COUNT; \
+         SET @probed_errors = CONCAT(@probed_errors, IF(@probed < 0, ' 1406', '')); RESIGNAL; END; */{sql}/*{PROBE}:; END*/"
     )
 }
 
