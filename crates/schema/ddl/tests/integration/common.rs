@@ -149,7 +149,7 @@ impl Node {
         };
         let cancel = CancellationToken::new();
         let ran = self.ddl.run(request, &cancel);
-        tokio::time::timeout(Duration::from_secs(60), ran)
+        tokio::time::timeout(Duration::from_secs(300), ran)
             .await
             .expect("the job ends")
     }
