@@ -5,7 +5,8 @@
 use ilmenite_session::SessionContext;
 
 use super::program_privileges::{all, session_of};
-use super::{fails, plan};
+use super::undo::{last_job, undo_of};
+use super::{fails, ok, plan, rows};
 use crate::testing::{Node, run};
 
 async fn with_tables(node: &Node) -> SessionContext {
@@ -14,7 +15,8 @@ async fn with_tables(node: &Node) -> SessionContext {
         INSERT INTO t WITH RECURSIVE s (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM s WHERE i < 1000)
         SELECT i, i % 2, i, i % 17 FROM s;
         CREATE TABLE p (id INT PRIMARY KEY, a INT) PARTITION BY HASH (id) PARTITIONS 4;
-        INSERT INTO p SELECT id, a FROM t; ANALYZE TABLE t, p";
+        INSERT INTO p SELECT id, a FROM t; ANALYZE TABLE t, p;
+        CREATE TABLE w (s VARCHAR(9) PRIMARY KEY, n INT); INSERT INTO w VALUES ('a', 1), ('b', 2), ('c', 3)";
     all(&mut s, script).await;
     s
 }
@@ -74,5 +76,96 @@ async fn ordered_invoker_view_needs_all_its_columns() {
         GRANT SELECT (id) ON t TO u; GRANT SELECT ON v TO u";
     all(&mut with_tables(&node).await, script).await;
     assert_eq!(fails(&mut session_of(&node, "u"), "SELECT id FROM v").await, 1356);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn conflict_shows_a_string_key_in_hexadecimal() {
+    let node = Node::open().await;
+    let s = &mut with_tables(&node).await;
+    ok(s, "BATCH LIMIT 10 UPDATE w SET n = n + 1").await;
+    let job = last_job(s).await;
+    ok(s, "UPDATE w SET n = 99 WHERE s = 'b'").await;
+    assert!(undo_of(s, &job).await.contains("is incomplete"));
+    let conflicts = rows(s, "SELECT * FROM information_schema.ddl_conflicts")
+        .await
+        .concat();
+    assert!(conflicts.to_uppercase().contains("1C60"), "{conflicts}");
+    node.stop().await;
+}
+
+/// Returns the findings of the check of a file, in one string.
+async fn checked(s: &mut SessionContext, file: &str) -> String {
+    rows(s, &format!("EXPLAIN FOR SCRIPT '{file}' WITH VALIDATION"))
+        .await
+        .concat()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_passes_some_files_that_fail() {
+    let node = Node::open().await;
+    let s = &mut with_tables(&node).await;
+    for (file, last, code) in [
+        ("CREATE PROCEDURE r() SET @x = ABS(1, 2)", "CALL r()", 1582),
+        (
+            "INSERT INTO p VALUES (0, NULL); ALTER TABLE p MODIFY a INT NOT NULL",
+            "ALTER TABLE p MODIFY a INT NOT NULL",
+            1138,
+        ),
+    ] {
+        let findings = checked(s, file).await;
+        assert!(
+            !findings.contains("|invalid|") && !findings.contains("|conflicts|"),
+            "{findings}"
+        );
+        ok(s, file.split(';').next().unwrap()).await;
+        assert_eq!(fails(s, last).await, code, "{file}");
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_misjudges_the_rollback_of_some_files() {
+    let node = Node::open().await;
+    let s = &mut with_tables(&node).await;
+    ok(s, "CREATE VIEW v AS SELECT 1").await;
+    for (file, is_called_irreversible) in [
+        ("RENAME TABLE v TO u; DROP VIEW u", false),
+        (
+            "ALTER TABLE t MODIFY b DECIMAL(9,1); ALTER TABLE t MODIFY b INT; ALTER TABLE t FORCE",
+            true,
+        ),
+    ] {
+        let findings = checked(s, file).await;
+        assert_eq!(
+            findings.contains("rollback|is incomplete"),
+            is_called_irreversible,
+            "{findings}"
+        );
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn some_statements_lock_rows_that_mysql_leaves_free() {
+    let node = Node::open().await;
+    let (s, other) = (&mut with_tables(&node).await, &mut node.session());
+    for (statements, row) in [
+        ("SELECT * FROM w WHERE s = 'a' COLLATE utf8mb4_bin FOR UPDATE", "w WHERE s = 'c'"),
+        ("SELECT * FROM (SELECT * FROM w FOR UPDATE) d WHERE s = 'a'", "w WHERE s = 'c'"),
+        ("SELECT IF(n = 1, 0, (SELECT MAX(a) FROM p WHERE id = 7 FOR UPDATE)) FROM w WHERE s = 'a'", "p WHERE id = 7"),
+        ("SELECT p.id FROM p JOIN t USING (id) ORDER BY p.id LIMIT 1 FOR UPDATE", "p WHERE id = 999"),
+        ("SELECT DISTINCT a FROM t ORDER BY a LIMIT 1 FOR UPDATE", "t WHERE id = 998"),
+        (
+            "COMMIT; SET transaction_isolation = 'READ-COMMITTED'; BEGIN; SELECT * FROM w WHERE s = 'a' FOR SHARE;
+             UPDATE w SET n = 5 WHERE n = 99",
+            "w WHERE s = 'a'",
+        ),
+    ] {
+        all(s, &format!("BEGIN; {statements}")).await;
+        let code = fails(other, &format!("SELECT * FROM {row} FOR SHARE NOWAIT")).await;
+        assert_eq!(code, 3572, "{statements}");
+        ok(s, "ROLLBACK").await;
+    }
     node.stop().await;
 }
